@@ -8,6 +8,7 @@ checks and starts, `rollout` restarts actors whose settings changed, and `readin
 
 `upgrade` replaces one host's actors, `recovery` forms a new peer set after a loss of quorum, and `shutdown` stops the
 cluster. `development` is `orch dev`, with its private Ray in `dev_ray/`. `agent/` is `orch agent`.
+All of them join Ray through `ray_job`.
 
 With `ray.dedicated`, a client host's raylet publishes no resources, so only a process on that host can start an actor
 there. `orch up` starts the servers and leaves an order in Ray's head (`orders.py`). Each agent learns of the order

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from orch.cluster.agent.local_ray import agent_environment
-from orch.common.rpc.transport import RAY_NAMESPACE
+from orch.cluster.ray_job import join_ray
 from orch.config.files import ConfigError, host_paths, load
 from orch.config.settings.ray_settings import is_too_old
 from orch.model.errors import UserError
@@ -55,7 +55,6 @@ def connect(address: str = "auto") -> None:
     """Join the running Ray cluster as a driver. Raises: UserError that says what to do."""
     if address == "auto":
         address = known_address() or address
-    os.environ.setdefault("RAY_DEFAULT_PYTHON_VERSION_MATCH_LEVEL", "minor")
     try:
         _knock(address)
         import ray
@@ -64,7 +63,7 @@ def connect(address: str = "auto") -> None:
             raise UserError(
                 f"Ray {ray.__version__} on this host is too old: {_REQUIREMENT}. Upgrade and restart Ray on all hosts"
             )
-        ray.init(address=address, namespace=RAY_NAMESPACE, log_to_driver=False, configure_logging=False)
+        join_ray(address)
     except UserError:
         raise
     except Exception as error:  # Ray's errors have no common class

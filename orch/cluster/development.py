@@ -13,7 +13,8 @@ from orch.actors.hosts.host_calls import in_this_process
 from orch.actors.hosts.host_checks import check_port
 from orch.cluster.changes import Changes
 from orch.cluster.dev_ray.home import DATA, clear_homes, temporary_home
-from orch.cluster.dev_ray.own_ray import environment, private_ray, set_ray_environment
+from orch.cluster.dev_ray.own_ray import private_ray, set_ray_environment
+from orch.cluster.ray_job import check_not_joined, environment
 from orch.cluster.shutdown import down
 from orch.cluster.startup import Running, up
 from orch.common.storage.data_dir import own_directory
@@ -31,6 +32,7 @@ def dev(settings: ClusterSettings | None = None, *, data_dir: str = "") -> Itera
 
     With a `data_dir`, state, settings and running tasks are kept for the next start.
     """
+    check_not_joined()
     set_ray_environment()
     settings = settings or ClusterSettings()
     check_port(resolve_address(settings.http_host), settings.http_port)

@@ -26,10 +26,10 @@ from orch.actors.supervisor import Host
 from orch.cluster import readiness
 from orch.cluster.agent.node_starter import NO_RETRY
 from orch.cluster.agent.ray_process import SESSION_FILES
+from orch.cluster.ray_job import join_ray
 from orch.common.platform.jitter import JITTER
 from orch.common.protocols import to_server
 from orch.common.rpc import ray_internals
-from orch.common.rpc.transport import RAY_NAMESPACE
 from orch.config.files.layers import to_settings
 from orch.config.settings.records import NodeSettings
 from orch.config.settings.stored import remember_data_dir
@@ -117,15 +117,7 @@ def _is_node_agent(pid: int) -> bool:
 
 
 def _join(host: Host) -> None:
-    import ray
-
-    ray.init(
-        address=os.environ["RAY_ADDRESS"],
-        namespace=RAY_NAMESPACE,
-        log_to_driver=False,
-        configure_logging=False,
-        _node_ip_address=host.address,
-    )
+    join_ray(os.environ["RAY_ADDRESS"], _node_ip_address=host.address)
 
 
 def _running(name: str) -> NodeSettings | None:

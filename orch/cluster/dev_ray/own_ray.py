@@ -14,8 +14,8 @@ from typing import Final, NamedTuple
 from orch.actors.supervisor import USER_HOME
 from orch.cluster.dev_ray.forked_workers import ForkServer, fork_server
 from orch.cluster.dev_ray.ray_daemons import LogForwarder, fewer_daemons, without_ctrl_break
+from orch.cluster.ray_job import environment, join_ray
 from orch.common.rpc.ray_internals import reload_authentication, stay_on_loopback
-from orch.common.rpc.transport import RAY_NAMESPACE
 from orch.config.settings.ray_settings import REQUIRED
 from orch.model.errors import SystemFailure
 
@@ -42,6 +42,18 @@ QUICK_START: Final[Mapping[str, str]] = {
     "RAY_raylet_check_gc_period_milliseconds": "1000",  # Ray collects garbage at most every 10 s anyway
 }
 """Settings of the private Ray. The timeouts are long enough for an overloaded machine."""
+OTHER_CLUSTER: Final = (
+    "RAY_ADDRESS",
+    "RAY_REDIS_ADDRESS",
+    "RAY_gcs_storage",
+    "RAY_GCS_SERVER_PORT",
+    "RAY_OVERRIDE_RESOURCES",
+    "RAY_OVERRIDE_LABELS",
+    "RAY_CLOUD_INSTANCE_ID",
+    "RAY_NODE_TYPE_NAME",
+    "RAY_NODE_MARKET_TYPE",
+)
+"""On a host of another Ray cluster, these variables would give the private Ray that cluster's store, port or node."""
 
 
 def set_ray_environment() -> None:
@@ -70,19 +82,6 @@ def private_home(directory: Path) -> dict[str, str]:
     return {variable: str(home), USER_HOME: str(Path.home()), "PYTHONUSERBASE": site.getuserbase()}
 
 
-@contextmanager
-def environment(variables: Mapping[str, str]) -> Iterator[None]:
-    """Set environment variables of this process for the duration of the context."""
-    before = {name: os.environ[name] for name in variables if name in os.environ}
-    os.environ.update(variables)
-    try:
-        yield
-    finally:
-        for name in variables:
-            del os.environ[name]
-        os.environ.update(before)
-
-
 class PrivateRay(NamedTuple):
     """A running private Ray. `variables` are the environment variables that its processes have and this one lacks."""
 
@@ -103,7 +102,7 @@ def private_ray(directory: Path, variables: Mapping[str, str]) -> Iterator[Priva
         reload_authentication()
         logs = LogForwarder()
         try:
-            with environment(variables):
+            with environment({**dict.fromkeys(OTHER_CLUSTER), **variables}):
                 _start(directory, logs, stack, forks)
             yield PrivateRay(variables, forks)
         finally:
@@ -113,18 +112,13 @@ def private_ray(directory: Path, variables: Mapping[str, str]) -> Iterator[Priva
 
 
 def _start(directory: Path, logs: LogForwarder, ports: ExitStack, forks: ForkServer | None) -> None:
-    import ray
-
     try:
         with fewer_daemons(logs, ports, forks):
-            ray.init(
-                address="local",
-                namespace=RAY_NAMESPACE,
+            join_ray(
+                "local",
                 num_cpus=max(os.cpu_count() or 1, 1),
                 object_store_memory=100 * 1024 * 1024,
                 include_dashboard=False,
-                log_to_driver=False,
-                configure_logging=False,
                 _temp_dir=str(directory),
             )
     except Exception as error:  # Ray raises plain exceptions here

@@ -10,7 +10,8 @@ import pkgutil
 import subprocess
 import sys
 import threading
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from enum import Enum
 from functools import cache
 from pathlib import Path
@@ -282,6 +283,33 @@ def stay_on_loopback() -> None:
     """
     require(Private.IS_MULTI_HOST)
     require(Private.CONSTANTS).ENABLE_RAY_CLUSTER = False
+
+
+@contextmanager
+def constants(values: Mapping[str, object]) -> Iterator[None]:
+    """Replace some of Ray's constants for the duration of the context. A constant that Ray lacks is ignored."""
+    module = find(Private.CONSTANTS)
+    before = {name: getattr(module, name) for name in values if hasattr(module, name)}
+    for name in before:
+        setattr(module, name, values[name])
+    try:
+        yield
+    finally:
+        for name, value in before.items():
+            setattr(module, name, value)
+
+
+def job_config(only_path: Path) -> Any:
+    """A job whose workers get none of the driver's directories but `only_path`. Falls back to Ray's usual job."""
+    from ray.job_config import JobConfig
+
+    class WorkerPath(list[str]):
+        def extend(self, directories: Iterable[str]) -> None:
+            super().extend(directory for directory in directories if Path(directory).resolve() == only_path)
+
+    config = JobConfig()
+    config._py_driver_sys_path = WorkerPath()  # `ray.init` extends this list, and has no option against that
+    return config
 
 
 def with_worker_stub(word: str, stub_arguments: Sequence[str]) -> str:
