@@ -107,11 +107,11 @@ def test_formatting_keeps_the_encoding(run, tmp_path, encoding):
     assert run("fmt", "-check", "a.hcl") == (0, "", "")
 
 
-def test_an_ignore_file_is_text(tmp_path):
-    (tmp_path / ".gitignore").write_text("latin\n", "utf-16")
+def test_an_ignore_file_that_git_cannot_read_is_rejected(tmp_path):
+    (tmp_path / ".gitignore").write_text("latin\n", "utf-8-sig")
     assert any("latin" in note for note in survey(tmp_path).notes())
-    (tmp_path / ".gitignore").write_bytes(LATIN)
-    with pytest.raises(UserError, match=f".gitignore: {ERROR}"):
+    (tmp_path / ".gitignore").write_text("latin\n", "utf-16")
+    with pytest.raises(UserError, match=r"git cannot read .*\.gitignore.*save the file as UTF-8"):
         survey(tmp_path)
 
 

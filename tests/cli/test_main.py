@@ -168,13 +168,13 @@ def test_a_driver_setting_that_is_unsafe_to_ignore_is_an_error(
         assert (ran.code, "isolation" in ran.err) == (code, True)
 
 
-def test_starting_a_script_imports_neither_asyncio_nor_pathspec() -> None:
+def test_starting_a_script_does_not_import_asyncio() -> None:
     code = (
         "import sys, orch.cli.commands.script_run, orch.cli.runs.run_streams, orch.sdk.runs\n"
-        "print([name for name in ('asyncio', 'pathspec') if name in sys.modules])"
+        "print('asyncio' in sys.modules)"
     )
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
-    assert done.stdout.strip() == "[]"
+    assert done.stdout.strip() == "False"
 
 
 def test_the_commands_load_after_the_entry_point_has_tuned_the_collector() -> None:

@@ -2,6 +2,7 @@
 
 import inspect
 import os
+import subprocess
 import sys
 
 import pytest
@@ -104,3 +105,33 @@ def test_the_work_of_listing_a_directory_grows_only_with_its_depth(tmp_path):
         return callers.count(inspect.getfile(data_upload))
 
     assert calls_at(100) < 5 * calls_at(25)
+
+
+def test_a_version_has_ignored_data_but_no_repository_and_no_untracked_credentials(team, caplog):
+    top = team.write({".gitignore": "data\n", "test.key": "1", "data/rows": "1", "data/.env": "1", "data/a.pem": "1"})
+    subprocess.run("git init -q && git add test.key", shell=True, cwd=top, check=True)
+    (top / "alias").symlink_to("data/.env")
+    (top / "remote").symlink_to(".git/config")
+    team.data.put("all", top)
+    assert team.data.files("all").keys() == {".gitignore", "test.key", "data/rows"}
+    assert "Not uploaded (untracked credential files): data/.env, data/a.pem; " in caplog.text
+    assert "Not uploaded (links to what is not uploaded): alias, remote" in caplog.text
+    for include in ("*.pem", "data/a.pem"):
+        team.cli("data", "put", "-include", include, "corpus", "data")
+        assert team.read("corpus").keys() == {"rows", "a.pem"}
+    assert team.read(team.data.put("one", top / "data/.env").ref) == {".env": b"1"}
+    with pytest.raises(orch.BadRequest, match="repository's own files"):
+        team.data.put("git", top / ".git")
+    with pytest.raises(orch.BadRequest, match="matches the included path absent"):
+        team.data.put("all", top, include=["absent"])
+
+
+def test_a_link_brings_the_data_of_git_annex_but_no_credential_file(team):
+    top = team.write({".git/annex/objects/k": "1"}, "set")
+    (top / "rows").symlink_to(".git/annex/objects/k")
+    team.data.put("annexed", top)
+    assert team.read("annexed") == {"rows": b"1"}
+    plain = team.write({"rows": "1"}, "plain")
+    (plain / "login").symlink_to(team.write({".netrc": "1"}, "home") / ".netrc")
+    team.data.put("plain", plain)
+    assert team.read("plain") == {"rows": b"1"}

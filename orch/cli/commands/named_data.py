@@ -69,6 +69,7 @@ def published_fields(call: Call, job: responses.Job) -> list[tuple[str, object]]
 @command(
     "[options] <name> <path> | <name> job:<job>:<output> | <name> <bucket URL>",
     option("base", "Add the files to this version's files, which need not be on this machine.", value="name[@version]"),
+    option("include", "Path or glob of an untracked credential file to store. Repeatable.", (), "path"),
     switch("anonymous", "Import from a public bucket, without credentials."),
     option("disk", "Disk space that the run of an import requests, such as 500GiB.", value="size"),
     takes=(2, 2),
@@ -77,6 +78,7 @@ def put(call: Call) -> None:
     """Upload a directory or a file as the next version of a name, and print that version.
 
     Only chunks that the namespace lacks are sent, so an interrupted upload continues when it is repeated.
+    .git and untracked credential files, such as .env, are left out.
 
     job:JOB:OUTPUT names an output of a run that has succeeded, which is neither downloaded nor copied.
 
@@ -87,7 +89,8 @@ def put(call: Call) -> None:
     with call.trying("Error: cannot put the data"):
         name, path = call.args
         disk = call.text("disk") or None
-        call.say(_data(call).put(name, path, base=call.text("base"), anonymous=call.on("anonymous"), disk=disk).ref)
+        base, include = call.text("base"), call.texts("include")
+        call.say(_data(call).put(name, path, base=base, include=include, anonymous=call.on("anonymous"), disk=disk).ref)
 
 
 @command("[options]", JSON, TEMPLATE)

@@ -18,7 +18,7 @@ orch's flags end at the program: {program} run -gpus 1 python train.py --lr 0.1
 Resources  -gpus 1, -gpus A100:1   -cpus 4   -memory 16GiB   -time-limit 2d
 Packages   -requirements FILE   -pip NAME   -project DIR   -image IMAGE
 Variables  -env NAME[=VALUE]   -env-file FILE   -secret NAME
-Upload     -include PATH   also upload a path that git ignores
+Upload     -include PATH   also upload an ignored path, or a credential file
            -root ..        upload the whole project from its subdirectory
 Results    -output PATH    download this file or directory at the end
            -checkpoint DIR keep this directory for a retry or -resume JOB

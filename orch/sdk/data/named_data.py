@@ -7,7 +7,7 @@ import logging
 import os
 import posixpath
 import secrets
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
@@ -49,9 +49,18 @@ class NamedData:
         self._connect = connect
 
     def put(
-        self, name: str, path: str | Path, *, base: str = "", anonymous: bool = False, disk: int | str | None = None
+        self,
+        name: str,
+        path: str | Path,
+        *,
+        base: str = "",
+        include: Sequence[str | Path] = (),
+        anonymous: bool = False,
+        disk: int | str | None = None,
     ) -> DataVersionInfo:
         """Upload a directory or a file as the name's next version. Only what the namespace lacks is sent.
+
+        `.git` is left out, and so are untracked credential files, unless `include` has their paths or globs.
 
         The path `job:JOB:OUTPUT` means an output of a run that has succeeded. With a `base`, the new version also has
         that version's other files. Neither those files nor a run's output pass through this machine.
@@ -60,12 +69,16 @@ class NamedData:
         or with none if `anonymous`. `disk` is the space that this run requests.
         """
         check_name(name)
+        if isinstance(include, str | Path):
+            raise TypeError(f"include is a list of paths, such as [{str(include)!r}]")
+        if include and not Path(path).is_dir():
+            raise BadRequest(f"include applies only to a local directory, which {path} is not")
         if isinstance(path, str) and path.startswith(("s3://", "gs://")) and not os.path.lexists(path):
             version = self._import(name, path, base=base, anonymous=anonymous, disk=disk)
         elif anonymous or disk is not None:
             raise BadRequest("anonymous and disk apply only to an import from s3:// or gs://")
         else:
-            version = self._upload(name, path, base)
+            version = self._upload(name, path, base, include)
         for warning in version.warnings:
             log.warning("Warning: %s", warning)
         if base and DataRef.parse(base)._replace(namespace="") == DataRef(name):  # the user means the newest version
@@ -80,13 +93,15 @@ class NamedData:
             loss = f"{version.ref} builds on {base}, and lacks the changes of {listed(between)}"
             log.warning("Warning: %s. To have both, put the files again with -base %s", loss, between[0])
 
-    def _upload(self, name: str, path: str | Path, base: str) -> DataVersionInfo:
+    def _upload(self, name: str, path: str | Path, base: str, include: Sequence[str | Path]) -> DataVersionInfo:
         output = (
             parse_source(path)
             if isinstance(path, str) and path.startswith("job:") and not os.path.lexists(path)
             else None
         )
-        files = DataUpload(None if output else Path(path))
+        files = DataUpload(None if output else Path(path), include)
+        for note in files.notes():
+            log.warning("%s", note)
         client, upload = self._connect(), secrets.token_hex(16)
         origin = {}
         if isinstance(output, OutputRef):

@@ -91,10 +91,21 @@ class OwnSettings(TypedDict, total=False):
     ]
     include: Annotated[
         Paths,
-        Setting("Path or glob to upload even if git ignores it.", "include path", "texts", section="Files and data"),
+        Setting(
+            "Path or glob to upload even if git ignores it, or a credential file to upload.",
+            "include path",
+            "texts",
+            section="Files and data",
+        ),
     ]
     exclude: Annotated[
-        Paths, Setting("Path or glob to omit from the upload.", "exclude path", "texts", section="Files and data")
+        Paths,
+        Setting(
+            "Path or glob to omit from the upload; without a slash, at any depth.",
+            "exclude path",
+            "texts",
+            section="Files and data",
+        ),
     ]
     secrets: Annotated[
         Sequence[str] | Mapping[str, str],

@@ -100,7 +100,7 @@ def _project(run: RunOptions) -> Iterator[object]:
         tuple(packages.paths),
         whole=run.uploads_directory,
         include=settings.get("include", ()),
-        exclude=[*settings.get("exclude", ()), *inputs],
+        exclude=[*settings.get("exclude", ()), *(f"./{path}" for path in inputs)],
     )
     for name, stamp in sorted(tree.files.items()):
         with suppress(FileNotFoundError):  # such as an editor's temporary file

@@ -19,9 +19,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Final
 
-from pathspec import GitIgnoreSpec
-
-from orch.sdk.launch.uploads.project_files import files_of, ignore_lines
+from orch.sdk.launch.uploads.project_files import files_of
 
 log: Final = logging.getLogger("orch.sdk")
 
@@ -102,18 +100,6 @@ def _locations(name: str) -> list[Path]:
     return [path for path in paths if path.exists() and not is_installed(path)]
 
 
-def _files_of(package: Path) -> list[Path]:
-    """Where git does not decide, the `.gitignore` files from the current directory down to the package apply too."""
-    files = files_of(package)
-    if any((one / ".git").exists() for one in package.parents):
-        return files
-    for directory in package.parents:
-        if directory.is_relative_to(Path.cwd().resolve()) and (path := directory / ".gitignore").is_file():
-            rules = GitIgnoreSpec.from_lines(ignore_lines(path))
-            files = [one for one in files if not rules.match_file(one.relative_to(directory).as_posix())]
-    return files
-
-
 def _package(name: str) -> Package | None:
     files: dict[Path, tuple[Path, ...]] = {}
     for location in _locations(name):
@@ -122,7 +108,7 @@ def _package(name: str) -> Package | None:
             files[location.parent.resolve() / location.name] = (location.parent.resolve() / location.name,)
         elif next(root.rglob("*.py"), None) is not None:  # any directory would pass for a namespace package
             imported = (path.resolve() for path in _loaded(name).values())  # also what is generated and ignored
-            found = {*_files_of(root), *(path for path in imported if path.is_relative_to(root))}
+            found = {*files_of(root), *(path for path in imported if path.is_relative_to(root))}
             files[root] = tuple(sorted(path for path in found if path.is_file()))
     return Package(name, files) if files else None
 

@@ -27,7 +27,7 @@ from orch.sdk.launch.uploads import git_state, upload
 from orch.sdk.launch.uploads.git_directory import git_directory
 from orch.sdk.launch.uploads.libraries import SAVING, saving_package
 from orch.sdk.launch.uploads.named_copies import warn_of_named_copies
-from orch.sdk.launch.uploads.project_files import Tree, survey
+from orch.sdk.launch.uploads.project_files import Tree, further_files, survey
 from orch.task.environment import HAS_PACKAGES, RELEASE_VARIABLE, has_packages
 from orch.task.plan import Plan
 from orch.task.processes.stopping import KILL_SIGNAL
@@ -216,20 +216,21 @@ class RunOptions:
         }
         return {name: value for name, value in kept.items() if value}
 
-    def _tree(self, needed: tuple[Path, ...]) -> Tree:
+    def _selection(self, needed: tuple[Path, ...], further: upload.Files) -> tuple[Tree, upload.Files]:
         """Without a working directory or a project, only `include` and what the installation reads are uploaded."""
         include = self.settings.get("include", ())
-        exclude = [*self.settings.get("exclude", ()), *self._data.hidden_paths(self.root, needed)]
+        hidden = [f"./{path}" for path in self._data.hidden_paths(self.root, needed)]
+        exclude = [*self.settings.get("exclude", ()), *hidden]
         try:
             tree = survey(
                 self.root, needed, whole=self.uploads_directory and self.is_whole, include=include, exclude=exclude
             )
-            notes = tree.notes()
+            further = further_files(further, into=tree)
         except OSError as error:
             raise BadRequest(f"cannot upload {self.root}: {error}; omit the file with -exclude or exclude=") from error
-        for note in notes:
+        for note in tree.notes():
             log.warning("%s", note)
-        return tree
+        return tree, further
 
     @property
     def _earlier_id(self) -> str:
@@ -297,11 +298,12 @@ class RunOptions:
         saving = {} if "calls" in plan else saving_package()  # a call's process has its own stand-in for orch
         if saving:
             plan["saving"] = SAVING
-        tree = self._tree((*needed, *environment.packages.paths))
+        entries = {**entries, **environment.packages.outside}
+        tree, entries = self._selection((*needed, *environment.packages.paths), entries)
         warn_of_named_copies(client, namespace, tree)
         git = git_state.state_of(self.root) if self.uploads_directory else None
         repository = git_directory(self.root, git, tree) if git else {}
-        entries = {**entries, **environment.packages.outside, **repository, **saving}
+        entries = {**entries, **repository, **saving}
         files_to_send = upload.Upload(plan, entries, tree, shown_as or command_line(plan, name))
         job_id = self._job_id(name)
         uploaded = {"commit": git.label if git else "", "directory": plan.get("directory", "")}

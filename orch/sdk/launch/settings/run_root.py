@@ -11,8 +11,9 @@ from orch.model.errors import BadRequest
 from orch.model.run_data.data_refs import Input, Publish
 from orch.model.spec.python.run_settings import ProgramSettings
 from orch.sdk.launch.settings.run_checks import check_settings
+from orch.sdk.launch.uploads.project_files import is_bare_name
 
-_PATHS: Final = ("include", "exclude", "outputs", "requirements", "checkpoint", "project")
+_PATHS: Final = ("include", "outputs", "requirements", "checkpoint", "project")
 _LOCAL_REQUIREMENT: Final = re.compile(r"(-[re]\s*|)(\.[^@]*|[^@]+\.txt)")
 
 
@@ -42,6 +43,11 @@ def rooted(settings: ProgramSettings) -> Rooted:
     def moved(path: str | Path) -> str:
         return os.fspath(path) if Path(path).is_absolute() or not path else os.path.normpath(f"{directory}/{path}")
 
+    def moved_exclude(pattern: str | Path) -> str:
+        if is_bare_name(pattern):
+            return str(pattern)
+        return f"./{moved(pattern)}" if is_bare_name(moved(pattern)) else moved(pattern)
+
     def moved_requirement(line: str) -> str:
         local = _LOCAL_REQUIREMENT.fullmatch(line)
         return f"{local[1]}./{moved(local[2])}" if local and not Path(local[2]).is_absolute() else line
@@ -49,6 +55,8 @@ def rooted(settings: ProgramSettings) -> Rooted:
     for name in _PATHS:
         if (value := given.get(name)) is not None:
             given[name] = moved(value) if isinstance(value, str | Path) else list(map(moved, value))
+    if excluded := given.get("exclude"):
+        given["exclude"] = list(map(moved_exclude, excluded))
     given["pip"] = list(map(moved_requirement, given.get("pip", ())))
     given["inputs"] = [str(one._replace(path=moved(one.path))) for one in map(Input.parse, given.get("inputs", ()))]
     given["publish"] = [str(one._replace(path=moved(one.path))) for one in map(Publish.parse, given.get("publish", ()))]

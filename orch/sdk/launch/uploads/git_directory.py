@@ -24,6 +24,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from orch.core.run_data.chunks import digest_of
+from orch.model.errors import BadRequest
 from orch.sdk.launch import user_cache
 from orch.sdk.launch.transfers import listed
 from orch.sdk.launch.uploads.git_history import history_of
@@ -76,7 +77,7 @@ class _Built(NamedTuple):
 
 def git_directory(root: Path, state: GitState, uploaded: Tree) -> dict[str, bytes]:
     """The files of the repository and of its submodules, by their paths below the task's `local`."""
-    if uploaded.excludes(".git") or ".git" in uploaded.unused_excludes:
+    if uploaded.excludes(".git"):
         return {}
     states = {"": state}
     for name in uploaded.directories:
@@ -161,14 +162,17 @@ class _Repository:
             git_text(self._root, "for-each-ref", "refs/tags", "refs/replace"),
             [(name, os.path.lexists(self._root / name)) for name in changed],
             [uploaded.files.get(name) or uploaded.links.get(name) or name in uploaded for name in names],
-            sorted(uploaded.excluded),
+            (sorted(uploaded.excluded), uploaded.exclude_patterns),
             [(name, self._may_send(name)) for name in (*changed, *self._removed_by_commit())],
         )
         return digest_of(repr(facts).encode())
 
     def _removed_by_commit(self) -> list[str]:
         options = ("-r", "-m", "--no-commit-id", "--relative", "--name-only", "--diff-filter=D", "-z")
-        return list(map(os.fsdecode, git_names(self._root, "diff-tree", *options, self._state.commit) or ()))
+        try:
+            return list(map(os.fsdecode, git_names(self._root, "diff-tree", *options, self._state.commit) or ()))
+        except BadRequest:  # a partial clone may lack the parents' trees, which the run then lacks too
+            return []
 
     def _files(self) -> dict[str, bytes]:
         files = filter(Path.is_file, self._directory.rglob("*"))

@@ -38,7 +38,8 @@ def history_of(root: Path, commit: str) -> History:
 
 def _since_nearest_tags(root: Path, commit: str) -> list[str]:
     """With all commits of that period, which tell git what the tags contain. Without a tag, the whole history."""
-    tags = {git_text(root, "describe", "--abbrev=0", *options, commit) for options in _DESCRIPTIONS} - {""}
+    tags = {git_text(root, "describe", "--always", "--abbrev=0", *options, commit) for options in _DESCRIPTIONS}
+    tags.discard(commit)  # the description where no tag fits
     if not tags:
         return _revisions(root, commit)
     lines = [line for tag in tags for line in _revisions(root, "--boundary", "--timestamp", f"tags/{tag}..{commit}")]

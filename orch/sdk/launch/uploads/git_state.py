@@ -4,22 +4,48 @@ from __future__ import annotations
 
 import os
 import subprocess
+from collections.abc import Mapping
 from pathlib import Path
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
+from orch.model.errors import BadRequest
 from orch.model.run_data.names import DIRTY_SUFFIX
+
+_QUESTIONS: Final = frozenset({"check-ignore", "config", "rev-parse", "show-ref", "symbolic-ref"})
+"""The commands that exit with 1 if they find nothing."""
+
+
+def checkout_of(directory: Path) -> Path | None:
+    """The nearest directory with a `.git`, which git may still reject. The search ends where that of git ends."""
+    ceilings = os.environ.get("GIT_CEILING_DIRECTORIES", "").split(os.pathsep)
+    crosses_mounts = "GIT_DISCOVERY_ACROSS_FILESYSTEM" in os.environ
+    for above in (directory, *directory.parents):
+        if above != directory and str(above) in ceilings:
+            return None
+        if os.access(above / ".git", os.F_OK):
+            return above if crosses_mounts or above.stat().st_dev == directory.stat().st_dev else None
+    return None
+
+
+def run_git(directory: Path, *words: str, given: bytes = b"", environment: Mapping[str, str] | None = None) -> bytes:
+    """What a command prints. Raises: BadRequest, since private files would travel if a failure meant "no rules"."""
+    command = ["git", "--no-optional-locks", *words]
+    try:
+        done = subprocess.run(command, cwd=directory, input=given, env=environment, capture_output=True, check=False)
+    except OSError as error:
+        raise BadRequest(
+            f"git decides which files of {directory} are uploaded, but cannot be started ({error}): "
+            "install git, and put it on the PATH"
+        ) from None
+    if done.returncode == 0 or (done.returncode == 1 and not _QUESTIONS.isdisjoint(words)):
+        return done.stdout
+    message = done.stderr.decode(errors="replace").strip() or f"exit code {done.returncode}"
+    raise BadRequest(f"git decides which files of {directory} are uploaded, but has failed:\n{message}")
 
 
 def git(directory: Path, *words: str, given: bytes = b"") -> bytes | None:
-    """What a command prints; None without git, outside a repository, and after a fatal error."""
-    if not any((above / ".git").exists() for above in (directory, *directory.parents)):
-        return None
-    command = ["git", "--no-optional-locks", *words]
-    try:
-        done = subprocess.run(command, cwd=directory, input=given, capture_output=True, check=False)
-    except OSError:
-        return None
-    return done.stdout if done.returncode in (0, 1) else None
+    """What a command prints; None outside a checkout. Raises: BadRequest."""
+    return run_git(directory, *words, given=given) if checkout_of(directory) else None
 
 
 def git_names(directory: Path, *words: str, given: bytes = b"") -> list[bytes] | None:
@@ -49,14 +75,12 @@ class GitState(NamedTuple):
 
 
 def state_of(root: Path) -> GitState | None:
-    """None if git tracks nothing in the directory, or if nothing is committed yet."""
+    """None if git tracks nothing in the directory, or if nothing is committed yet. Raises: BadRequest."""
     commit = git_text(root, "rev-parse", "--verify", "--quiet", "HEAD")
     tracked = git_names(root, "ls-files", "-z") if commit else None
     if not tracked:
         return None
-    status = git_names(root, "status", "--porcelain", "-z", "--untracked-files=no", "--no-renames")
-    if status is None:
-        return None
+    status = git_names(root, "status", "--porcelain", "-z", "--untracked-files=no", "--no-renames") or ()
     prefix = os.fsdecode(git(root, "rev-parse", "--show-prefix") or b"").removesuffix("\n")
     paths = [os.fsdecode(line[3:]) for line in status]
     changed = {path.removeprefix(prefix) if path.startswith(prefix) else f"../{path}" for path in paths}

@@ -9,34 +9,32 @@ import glob
 import os
 import re
 import stat
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from fnmatch import fnmatch
+from fnmatch import fnmatch, translate
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import Final, TypeAlias
 
+from orch.common.platform import WINDOWS
 from orch.model.errors import BadRequest
-from orch.sdk.client.contexts import INVITATION_BEGIN
 from orch.sdk.launch.settings.run_inputs import inside
 from orch.sdk.launch.transfers import KEPT, PARTIAL, listed, parents
-from orch.sdk.launch.uploads.git_state import git_names
-from orch.task.user_text import NotText, decode_text
-
-if TYPE_CHECKING:
-    from pathspec import GitIgnoreSpec
+from orch.sdk.launch.uploads.credentials import (
+    CREDENTIALS,
+    INVITATIONS,
+    is_invitation,
+    is_named_like_credentials,
+    not_uploaded,
+    untracked,
+)
+from orch.sdk.launch.uploads.ignored import IGNORE_FILE, Ignored
 
 _NEVER: Final = frozenset({".git", "__pycache__", KEPT})
+LOOSE_LINKS: Final = "links to what is not uploaded"
 _IGNORED: Final = "ignored by git"
 _LEAVING: Final = "links that leave the directory"
-_CREDENTIALS: Final = re.compile(
-    r"\.env(\.(?!example|sample|template|dist).+)?|id_(rsa|dsa|ecdsa|ed25519)|[._]netrc|\.pypirc|\.pgpass"
-    r"|\.git-credentials|credentials(\.json)?|kaggle\.json|kubeconfig|service[-_]account.*\.json"
-)
-_KEY_SUFFIXES: Final = (".pem", ".key")
-_CREDENTIAL_SUFFIXES: Final = (".env", ".p12", ".pfx", *_KEY_SUFFIXES)
-_KEY_BYTES: Final = 64 << 10
+_INCLUDING: Final = "; to upload a path, use -include PATH or include=[PATH]"
 
-Rules: TypeAlias = list[tuple[str, "GitIgnoreSpec"]]
 Stamp: TypeAlias = tuple[int, int, int, int]
 """A file's size, modification time, change time and inode."""
 
@@ -59,15 +57,30 @@ class Tree:
     excluded: set[str] = field(default_factory=set)
     exclude_patterns: list[str] = field(default_factory=list)
     """As names, which may be globs."""
+    excluded_anywhere: dict[str, re.Pattern[str]] = field(default_factory=dict)
+    """The patterns without a slash, each of which is compared with every part of a name."""
     unused_excludes: list[str] = field(default_factory=list)
     overruled_excludes: list[str] = field(default_factory=list)
     """Excluded paths that the run needs."""
+    named: set[str] = field(default_factory=set)
+    """The files that the user has named, or that the run needs. They travel even if they hold credentials."""
 
     def __contains__(self, name: str) -> bool:
         return name in self.files or name in self.directories or name in self.links
 
     def excludes(self, name: str) -> bool:
-        return not self.excluded.isdisjoint((name, *parents(name)))
+        if not self.excluded.isdisjoint((name, *parents(name))):
+            return True
+        return any(rule.match(part) for rule in self.excluded_anywhere.values() for part in name.split("/"))
+
+    def exclude_matching(self, name: str) -> bool:
+        """Exclude the name if a pattern without a slash matches its last part."""
+        last = name.rpartition("/")[2]
+        matching = [pattern for pattern, rule in self.excluded_anywhere.items() if rule.match(last)]
+        if matching:
+            self.excluded.add(name)
+            self.unused_excludes = [pattern for pattern in self.unused_excludes if pattern not in matching]
+        return bool(matching)
 
     def would_omit(self, name: str) -> bool:
         """Whether a file that no longer exists would be excluded or skipped, or looks like credentials."""
@@ -78,10 +91,11 @@ class Tree:
             for place in places
         )
         is_skipped = any(place in self.skipped for place in places)
-        return is_excluded or is_skipped or "." in self.exclude_patterns or _is_named_like_credentials(name)
+        is_excluded = is_excluded or self.excludes(name) or "." in self.exclude_patterns
+        return is_excluded or is_skipped or is_named_like_credentials(name)
 
     def notes(self) -> list[str]:
-        """A line for each reason why something is not uploaded, and warnings about what is uploaded."""
+        """A line for each reason why something is not uploaded, and warnings about `exclude`."""
         by_reason: dict[str, list[str]] = {}
         for name, reason in self.skipped.items():
             path = f"{self.root}/{name}"
@@ -89,30 +103,13 @@ class Tree:
             by_reason.setdefault(reason, []).append(name + "/" * is_directory)
         lines = []
         for reason, names in by_reason.items():
-            advice = "; to upload a path, use -include PATH or include=[PATH]" * (reason in (_IGNORED, _LEAVING))
-            lines.append(f"Not uploaded ({reason}): {listed(names)}{advice}")
+            advice = _INCLUDING if reason in (_IGNORED, _LEAVING) else ""
+            lines.append(not_uploaded(reason, names) + advice)
         if self.unused_excludes:
-            lines.append(f"Warning: nothing to exclude matches {listed(self.unused_excludes)}; **/ matches any depth")
+            lines.append(f"Warning: nothing to exclude matches {listed(self.unused_excludes)}")
         if self.overruled_excludes:
             lines.append(f"Warning: excluded, but uploaded because the run needs it: {listed(self.overruled_excludes)}")
-        if credentials := self._credentials():
-            lines.append(
-                f"Warning: the upload has untracked files that look like credentials: {listed(credentials)}. Other "
-                "users of the namespace may read uploads: omit the files with -exclude, and pass values with -secret"
-            )
         return lines
-
-    def _credentials(self) -> list[str]:
-        names = list(filter(_is_named_like_credentials, self.files))
-        names = [name for name in names if not name.endswith(_KEY_SUFFIXES) or _has_private_key(self.root / name)]
-        if not names:
-            return []
-        tracked = set(git_names(self.root, "ls-files", "-z", "--recurse-submodules") or ())
-        return [name for name in names if os.fsencode(name) not in tracked]
-
-
-def _is_named_like_credentials(name: str) -> bool:
-    return name.endswith(_CREDENTIAL_SUFFIXES) or bool(_CREDENTIALS.fullmatch(name, name.rfind("/") + 1))
 
 
 def _is_match(parts: Sequence[str], pattern: Sequence[str]) -> bool:
@@ -124,23 +121,45 @@ def _is_match(parts: Sequence[str], pattern: Sequence[str]) -> bool:
     return bool(parts) and fnmatch(parts[0], pattern[0]) and _is_match(parts[1:], pattern[1:])
 
 
-def _has_private_key(path: Path) -> bool:
-    with path.open("rb") as file:
-        return b"PRIVATE KEY" in file.read(_KEY_BYTES)
-
-
-def _is_invitation(path: str, name: str) -> bool:
-    if not (name.endswith(".orch") or name.startswith("invit")):
-        return False
-    with Path(path).open("rb") as file:
-        return INVITATION_BEGIN.encode() in file.read(_KEY_BYTES).replace(b"\0", b"")  # also in UTF-16
+def is_bare_name(pattern: str | Path) -> bool:
+    """Whether an excluded pattern matches at any depth."""
+    text = str(pattern)
+    return "/" not in text and os.sep not in text and text not in ("", ".", "..")
 
 
 def files_of(root: Path) -> list[Path]:
-    """The files of a directory that are uploaded, links to such files included. Raises: BadRequest, OSError."""
-    tree = survey(root)
+    """The files of a package that git would show, links to such files included. They must pass `further_files`.
+
+    Outside a checkout, the `.gitignore` files from the current directory down apply. Raises: BadRequest, OSError.
+    """
+    tree = Tree(root.resolve())
+    _add_directory("", Ignored(tree.root, "", Path.cwd().resolve()), into=tree)
+    _drop_loose_links(tree)
     links = [name for name, target in tree.links.items() if target.is_file()]
     return [tree.root / name for name in (*tree.files, *links)]
+
+
+def further_files(files: Mapping[str, bytes | Path], *, into: Tree) -> dict[str, bytes | Path]:
+    """The files that travel beside the tree, such as a function's modules, without untracked credential files.
+
+    The keys are paths below the task's `local`. The tree notes what is left out. Raises: BadRequest.
+    """
+    local = {key: content for key, content in files.items() if isinstance(content, Path)}
+    names = {key: key.removeprefix("code/") for key in local if key.startswith("code/")}
+    if into.excluded_anywhere:
+        for place in {place for name in names.values() for place in (name, *parents(name))}:
+            into.exclude_matching(place)
+    decided = {key for key, name in names.items() if name in into or into.excludes(name)}
+    withheld = untracked({key: path for key, path in local.items() if key not in decided and _holds_credentials(path)})
+    into.skipped.update({names.get(key, str(local[key])): CREDENTIALS for key in withheld})
+    return {key: content for key, content in files.items() if key not in withheld}
+
+
+def _holds_credentials(path: Path) -> bool:
+    """A link among the further files travels as the content of its target."""
+    return is_named_like_credentials(path.as_posix()) or (
+        path.is_symlink() and is_named_like_credentials(path.resolve().as_posix())
+    )
 
 
 def survey(
@@ -153,6 +172,7 @@ def survey(
 ) -> Tree:
     """The content to upload. `needed` are files and directories to upload even if they are ignored or excluded, or if
     the `whole` directory is not wanted. Of `include` and `exclude` the longer path decides, and `exclude` wins a tie.
+    An untracked credential file is uploaded only if `include` or `needed` has the file itself.
 
     Raises: BadRequest, OSError.
     """
@@ -160,32 +180,52 @@ def survey(
         raise BadRequest(f"the working directory {root} does not exist")
     tree = Tree(root.resolve())
     for pattern in exclude:
-        names = _matches(tree.root, pattern, "the excluded path")
-        tree.exclude_patterns.append(inside(tree.root, pattern, "the excluded path"))
-        tree.excluded.update(os.listdir(root) if "." in names else names)
-        if not names:
-            tree.unused_excludes.append(str(pattern))
+        _exclude(pattern, into=tree)
     if whole or tree.root in needed:
-        _add_directory("", _Ignored(tree.root, ""), into=tree)
+        _add_directory("", Ignored(tree.root, "", tree.root), into=tree)
     for pattern in include:
         _include(pattern, into=tree)
     for path in needed:
         name = path.relative_to(tree.root).as_posix()
-        if name != "." and name not in tree and path.exists():
+        if name in tree.files:
+            tree.named.add(name)
+        elif name != "." and name not in tree and path.exists():
             if tree.excludes(name):
                 tree.overruled_excludes.append(name)
-            _add_named(name, _Ignored(tree.root, f"{name}/") if path.is_dir() else None, into=tree)
+            _add_named(name, Ignored(path, f"{name}/", tree.root) if path.is_dir() else None, into=tree)
+    suspects = [name for name in tree.files if is_named_like_credentials(name) and name not in tree.named]
+    for name in untracked({name: tree.root / name for name in suspects}):
+        del tree.files[name]
+        tree.skipped[name] = CREDENTIALS
+    _drop_loose_links(tree)
+    tree.skipped = {name: reason for name, reason in tree.skipped.items() if name not in tree}
+    return tree
+
+
+def _drop_loose_links(tree: Tree) -> None:
     for name, target in list(tree.links.items()):
         is_inside = target.is_relative_to(tree.root)
         target_name = target.relative_to(tree.root).as_posix() if is_inside else ""
         if target_name != "." and target_name not in tree.files and target_name not in tree.directories:
             del tree.links[name]
-            tree.skipped[name] = "links to what is not uploaded" if is_inside else _LEAVING
-    tree.skipped = {name: reason for name, reason in tree.skipped.items() if name not in tree}
-    return tree
+            tree.skipped[name] = LOOSE_LINKS if is_inside else _LEAVING
 
 
-def _matches(root: Path, pattern: str | Path, what: str) -> list[str]:
+def _exclude(pattern: str | Path, *, into: Tree) -> None:
+    names = matching_names(into.root, pattern, "the excluded path")
+    into.exclude_patterns.append(inside(into.root, pattern, "the excluded path"))
+    into.excluded.update(os.listdir(into.root) if "." in names else names)
+    text = str(pattern)
+    if not names and text != ".git":  # which also means the repository of a subdirectory
+        into.unused_excludes.append(text)
+    if is_bare_name(text):
+        literal = re.escape(text) + r"\Z"
+        rule = literal if names == [text] else f"{literal}|{translate(text)}"
+        into.excluded_anywhere[text] = re.compile(rule, re.IGNORECASE if WINDOWS else re.NOFLAG)
+
+
+def matching_names(root: Path, pattern: str | Path, what: str) -> list[str]:
+    """The names that a path or a glob means. Raises: BadRequest."""
     if not str(pattern) or "\0" in str(pattern):
         raise BadRequest(f"{what} {str(pattern)!r} is not a path")
     name = inside(root, pattern, what)
@@ -196,7 +236,8 @@ def _matches(root: Path, pattern: str | Path, what: str) -> list[str]:
 
 
 def _include(pattern: str | Path, *, into: Tree) -> None:
-    names = [name for name in _matches(into.root, pattern, "the included path") if _NEVER.isdisjoint(name.split("/"))]
+    matches = matching_names(into.root, pattern, "the included path")
+    names = [name for name in matches if _NEVER.isdisjoint(name.split("/"))]
     if not names:
         raise BadRequest(
             f"nothing that can be uploaded from {into.root} matches the included path {pattern}; **/ matches any depth"
@@ -205,7 +246,7 @@ def _include(pattern: str | Path, *, into: Tree) -> None:
     for name in names:
         if name == ".":
             _add_directory("", None, into=into)
-        elif name in into.excluded or (is_glob and into.excludes(name)):
+        elif into.excludes(name) if is_glob else _is_excluded_itself(name, into):
             continue
         elif os.path.exists(into.root / name) or not os.path.islink(into.root / name):
             _add_named(name, None, into=into)
@@ -219,7 +260,14 @@ def _include(pattern: str | Path, *, into: Tree) -> None:
             )
 
 
-def _add_named(name: str, ignored: _Ignored | None, *, into: Tree) -> None:
+def _is_excluded_itself(name: str, tree: Tree) -> bool:
+    """A path with a slash is longer than a pattern without, so only a pattern with a slash ties with that path."""
+    if "/" not in name:
+        return name in tree.excluded
+    return any(name == pattern or _is_match(name.split("/"), pattern.split("/")) for pattern in tree.exclude_patterns)
+
+
+def _add_named(name: str, ignored: Ignored | None, *, into: Tree) -> None:
     """Add a path that the user has named. A link on that path is uploaded as the content of its target."""
     status = os.stat(f"{into.root}/{name}")
     into.directories.update(parents(name))
@@ -230,15 +278,21 @@ def _add_named(name: str, ignored: _Ignored | None, *, into: Tree) -> None:
         _add_directory(f"{name}/", ignored, into=into)
     elif stat.S_ISREG(status.st_mode):
         into.files[name] = stamp_of(status)
+        into.named.add(name)
     else:
         into.skipped[name] = "special files"
 
 
-def _add_directory(prefix: str, ignored: _Ignored | None, *, into: Tree) -> None:
+def _add_directory(prefix: str, ignored: Ignored | None, *, into: Tree) -> None:
     directory = f"{into.root}/{prefix}"
-    for child in sorted(os.listdir(directory)):
+    children = sorted(os.listdir(directory))
+    if ignored is not None and IGNORE_FILE in children:
+        ignored.notice(Path(directory, IGNORE_FILE))
+    for child in children:
         name = prefix + child
         if child in _NEVER or child.startswith(PARTIAL) or name in into.excluded:
+            continue
+        if into.excluded_anywhere and into.exclude_matching(name):
             continue
         path = directory + child
         try:
@@ -248,70 +302,19 @@ def _add_directory(prefix: str, ignored: _Ignored | None, *, into: Tree) -> None
         is_directory = stat.S_ISDIR(status.st_mode)
         if is_directory and os.path.exists(f"{path}/pyvenv.cfg"):
             into.skipped[name] = "virtual environments"
-        elif ignored is not None and ignored.has(prefix, child, is_directory):
-            into.skipped[name] = _IGNORED
-        elif stat.S_ISREG(status.st_mode) and _is_invitation(path, child):
-            into.skipped[name] = "invitations, which hold a token"
+        elif ignored is not None and name in ignored.names:
+            into.skipped[name] = CREDENTIALS if not is_directory and is_named_like_credentials(name) else _IGNORED
+        elif stat.S_ISREG(status.st_mode) and is_invitation(path, child):
+            into.skipped[name] = INVITATIONS
         elif stat.S_ISREG(status.st_mode):
             into.files[name] = stamp_of(status)
         elif is_directory:
             into.directories.add(name)
             has_own_rules = ignored is not None and os.path.exists(f"{path}/.git")
-            _add_directory(f"{name}/", _Ignored(into.root, f"{name}/") if has_own_rules else ignored, into=into)
+            _add_directory(
+                f"{name}/", Ignored(Path(path), f"{name}/", into.root) if has_own_rules else ignored, into=into
+            )
         elif not stat.S_ISLNK(status.st_mode):
             into.skipped[name] = "special files"
         elif name not in into:
             into.links[name] = Path(os.path.realpath(path))
-
-
-class _Ignored:
-    """The ignored paths below the prefix `top`. Git decides in a repository, and `.gitignore` files elsewhere."""
-
-    def __init__(self, root: Path, top: str) -> None:
-        self._root = root
-        self._top = top
-        self._by_git = _ignored_by_git(root / top)
-        self._rules: dict[str, Rules] = {}
-
-    def has(self, prefix: str, child: str, is_directory: bool) -> bool:
-        if self._by_git is not None:
-            return prefix[len(self._top) :] + child in self._by_git
-        for base, spec in self._rules_for(prefix):
-            is_ignored = spec.check_file(prefix[len(base) :] + child + "/" * is_directory).include
-            if is_ignored is not None:
-                return is_ignored
-        return False
-
-    def _rules_for(self, prefix: str) -> Rules:
-        """Innermost first."""
-        if prefix not in self._rules:
-            path = self._root / prefix / ".gitignore"
-            lines = ignore_lines(path) if path.is_file() else ()
-            outer = [] if prefix == self._top else self._rules_for(prefix[: prefix.rfind("/", 0, -1) + 1])
-            self._rules[prefix] = [(prefix, _ignore_rules(lines)), *outer] if lines else outer
-        return self._rules[prefix]
-
-
-def _ignored_by_git(directory: Path) -> set[str] | None:
-    """None without git, outside a repository, and for a directory that is itself ignored."""
-    names = git_names(directory, "ls-files", "-z", "--others", "--ignored", "--exclude-standard", "--directory")
-    if names is None or b"./" in names:
-        return None
-    # The list also has each directory whose content is all ignored; such a directory is uploaded empty.
-    directories = b"".join(name[:-1] + b"\0" for name in names if name.endswith(b"/"))
-    whole = git_names(directory, "check-ignore", "-z", "--stdin", given=directories) if directories else []
-    return {os.fsdecode(name) for name in (*names, *(whole or ())) if not name.endswith(b"/")}
-
-
-def ignore_lines(path: Path) -> list[str]:
-    """The lines of a `.gitignore` file. Raises: BadRequest, OSError."""
-    try:
-        return decode_text(path.read_bytes(), path).splitlines()
-    except NotText as error:
-        raise BadRequest(str(error)) from None
-
-
-def _ignore_rules(lines: Sequence[str]) -> GitIgnoreSpec:
-    from pathspec import GitIgnoreSpec  # slow, and only a directory with a .gitignore needs it
-
-    return GitIgnoreSpec.from_lines(lines)

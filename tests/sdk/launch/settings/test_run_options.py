@@ -321,7 +321,7 @@ def test_a_download_goes_to_the_top_of_the_upload(directory, here, top):
     published_paths=({"publish": ["model:../out:fresh"]}, {"publish": ["model:out:fresh"]}),
     requirements=({"pip": ["six", "-e .", "more.txt"]}, {"pip": ["six", "-e ./src", "./src/more.txt"]}),
     a_path_object=({"project": Path("lib")}, {"project": "src/lib"}),
-    excluded_paths=({"exclude": ["*.log"]}, {"exclude": ["src/*.log"]}),
+    excluded_paths=({"exclude": ["./*.log", "*.pt", "../raw"]}, {"exclude": ["src/*.log", "*.pt", "./raw"]}),
 )
 def test_the_paths_of_a_rooted_run_start_at_the_root(tmp_path, monkeypatch, given, moved):
     (tmp_path / "src").mkdir()

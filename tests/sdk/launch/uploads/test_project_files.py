@@ -36,7 +36,9 @@ def test_the_task_gets_what_git_shows_with_empty_directories_and_inner_links(tmp
     assert (task / "code/whole").resolve() == task / "code/conf/base/a.yaml"
     advice = "; to upload a path, use -include PATH or include=[PATH]"
     assert tree.notes() == [
-        "Not uploaded (ignored by git): .env, data/, notes.txt, saved/old.pt" + advice,
+        "Not uploaded (untracked credential files): .env; to pass a file's variables to a run, use -env-file FILE; "
+        "to upload a file, use -include FILE or include=[FILE]",
+        "Not uploaded (ignored by git): data/, notes.txt, saved/old.pt" + advice,
         "Not uploaded (virtual environments): env/",
         "Not uploaded (links to what is not uploaded): git, key",
         "Not uploaded (links that leave the directory): out" + advice,
@@ -74,7 +76,8 @@ def test_any_requirement_is_read_without_an_error(tmp_path_factory, words):
 
 @cases(
     "name, exclude, is_omitted",
-    an_ordinary_file=("src/gone.py", ["*.py", "src/*.csv", "gone.py"], False),
+    an_ordinary_file=("src/gone.py", ["./*.py", "src/*.csv", "./gone.py"], False),
+    a_name_at_any_depth=("src/gone.py", ["gone.*"], True),
     below_an_ignored_directory=("data/deep/gone", [], True),
     below_a_matching_directory=("logs-1/gone", ["logs-*"], True),
     a_pattern_for_any_depth_at_the_top=("gone.csv", ["**/*.csv"], True),

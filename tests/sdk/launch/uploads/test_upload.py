@@ -2,7 +2,6 @@
 
 import os
 import random
-import subprocess
 
 import pytest
 
@@ -111,15 +110,6 @@ def test_a_pattern_without_a_match_is_reported(tmp_path):
     with pytest.raises(BadRequest, match="outside the working directory"):
         survey(tmp_path, include=["../other"])
     assert "nothing to exclude matches *.pt" in survey(tmp_path, exclude=["*.pt"]).notes()[0]
-
-
-def test_untracked_credentials_are_named(tmp_path):
-    subprocess.run(["git", "init", "-q", tmp_path], check=True)
-    write(tmp_path, dict.fromkeys([".env", ".env.example", "tracked.env", "keys/id_rsa", "keys/id_rsa.pub"], ""))
-    write(tmp_path, {"ca.pem": "CERTIFICATE", "own.pem": "PRIVATE KEY"})
-    subprocess.run(["git", "add", "tracked.env"], cwd=tmp_path, check=True)
-    (note,) = survey(tmp_path).notes()
-    assert "look like credentials: .env, keys/id_rsa, own.pem. " in note
 
 
 @pytest.mark.parametrize("is_terminal", [False, True])
