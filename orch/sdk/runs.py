@@ -76,7 +76,8 @@ def submit_run(run: PreparedRun) -> JobHandle:
                 api.put_var(path, {"Items": secrets}, namespace=job[0]).send(client)
         except Forbidden:
             raise Forbidden(
-                f'a run with secrets needs a token that may write the variables "nomad/jobs/*" in namespace {job[0]}'
+                f'a run with secrets needs a token that may write the variables "nomad/jobs/*" in namespace {job[0]}. '
+                f"Values from the shell and from env files are secrets, here {', '.join(secrets)}"
             ) from None
         is_sent = True
         handle = register(client, document)[0]

@@ -6,6 +6,7 @@ import os
 import sys
 
 from . import environment, repository
+from .late_variables import LateVariables
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -36,7 +37,10 @@ def start(plan: Plan, local: str, *, is_run: bool = False) -> int:
                 "the run only reads it",
                 file=sys.stderr,
             )
+    late = LateVariables(os.path.normpath(os.path.join(os.getcwd(), plan.get("directory", ""))))
+    has_late_variables = bool(late.templates)  # such as PYTHONPATH, which only a new interpreter reads
     python = _prepared_interpreter(plan, local, is_run=is_run)
+    late.follow_interpreter()
     if "saving" in plan:
         paths = [os.environ.get("PYTHONPATH"), f"{local}/{plan['saving']}"]
         os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, paths))
@@ -58,7 +62,7 @@ def start(plan: Plan, local: str, *, is_run: bool = False) -> int:
         command = [python, "--", os.path.relpath(f"{local}/code/{plan['script'][1]}"), *plan["script"][2:]]
     elif "script" in plan:
         command = [python, *plan["script"]]
-    elif is_gang or python != sys.executable:
+    elif is_gang or has_late_variables or python != sys.executable:
         command = [python, f"{local}/lib/{__package__}/entry.py", "calls"]
     else:
         from .calls.start import run_calls

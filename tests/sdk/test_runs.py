@@ -114,6 +114,19 @@ def test_a_secret_reaches_the_script_but_not_the_job_and_ends_with_the_job(runni
         running.cluster.client.get(f"/v1/var/nomad/jobs/{job.id}")
 
 
+@pytest.mark.parametrize("flags", [[], ["-array=0-0"], ["-nodes=1"]])
+def test_an_env_file_reaches_the_program_with_the_runs_own_home_and_path(running, tmp_path, flags):
+    tool = '#!/bin/sh\necho "$KEY|$URL|${DATA#"$HOME"}|${OUT#"$(pwd)"}|$ID|${PATH%%:*}"\n'
+    text = "KEY=made-up-123\nDATA=${HOME}/data\nOUT=${PWD}/out\nID=${NOMAD_TASK_NAME}\nBRACES=$${UNSET}{ID}\n"
+    write(tmp_path, {"bin/tool": tool, "vars": text})
+    (tmp_path / "bin/tool").chmod(0o755)
+    flags = [*flags, "-memory=200MiB", "-env-file=vars", "-env=PATH=./bin:${PATH}", "-env=URL=db/${BRACES}"]
+    done = cli(running, tmp_path, "run", "-detach", *flags, "sh", "-c", "tool")
+    job = running.cluster.job(done.stdout.strip())
+    assert any(line.endswith("made-up-123|db/${ID}|/data|/out|main|./bin") for line in lines(job))
+    assert "made-up" not in json.dumps([job.describe(), job.allocations()])
+
+
 @needs_isolation
 def test_orch_run_mounts_a_volume_and_returns_outputs_that_outlive_the_node(running, tmp_path, volume):
     (volume / "input").write_text("from the volume")

@@ -23,7 +23,7 @@ from orch.model.spec.python.run_settings import (
 _DEFAULTS: Final[Mapping[Syntax, object]] = {"text": "", "number": "", "integer": 0, "switch": False}
 """A flag of any other syntax is repeatable."""
 _MORE_FORMS: Final = {
-    "env": " A name alone passes this shell's value, which the job shows, unlike -secret.",
+    "env": " A name alone passes this shell's value as a secret.",
     "gpus": " A100:2 also names the model.",
 }
 """What a flag accepts beyond its keyword in Python."""
@@ -50,13 +50,6 @@ def flags_of(settings: type, kind: RunKind = "script") -> dict[str, tuple[Flag, 
 
 _SETTINGS: Final = flags_of(ProgramSettings)
 RDMA: Final = Flag("rdma", "Give each node's task the InfiniBand adapters.", section="Several nodes")
-ENV_FILE: Final = Flag(
-    "env-file",
-    "File of name=value lines, such as .env, to pass as -env does. Repeatable.",
-    (),
-    "file",
-    section="Packages and variables",
-)
 ARRAY_FLAGS: Final = tuple(_SETTINGS[name][0] for name in ArraySettings.__annotations__)
 PROGRAM_FLAGS: Final = (_SETTINGS["root"][0],)
 
@@ -64,7 +57,7 @@ PROGRAM_FLAGS: Final = (_SETTINGS["root"][0],)
 def common_flags(kind: RunKind) -> tuple[Flag, ...]:
     """The flags of `RunSettings` for this kind of run, and the flags that stand for no setting of their own."""
     declared = [flag for flag, _ in flags_of(RunSettings, kind).values()]
-    return (*declared, RDMA, ENV_FILE)
+    return (*declared, RDMA)
 
 
 RUN_FLAGS: Final = common_flags("script")
@@ -80,11 +73,6 @@ def settings_of(call: Call, flags: Mapping[str, tuple[Flag, Syntax]] = _SETTINGS
     model = _gpus(call.text("gpus"))[0] if call.has("gpus") else ""
     if model and settings.setdefault("gpu_model", model) != model:
         raise Failure("-gpus and -gpu-model name different models: pass one of them")
-    if call.has(ENV_FILE.name):
-        from orch.cli.runs.env_files import read_env_file
-
-        files = [read_env_file(path, call.environment) for path in call.texts(ENV_FILE.name)]
-        settings["env"] = {name: value for part in (*files, settings.get("env") or {}) for name, value in part.items()}
     if given.get("resume"):
         settings["resume"] = _earlier_run(call, call.text("resume"), "resume from")
     if call.has("after"):
@@ -101,14 +89,10 @@ def _gpus(text: str) -> tuple[str, str]:
     return (named[1] or named[3], "1" if named[3] else named[2]) if named else ("", text)
 
 
-def _variable(call: Call, text: str) -> tuple[str, str]:
-    """The name and the value of an `-env`."""
+def _variable(text: str) -> tuple[str, str | None]:
+    """The name of an `-env`, and its value if the flag has a value."""
     name, equals, value = text.partition("=")
-    if not equals and name not in call.environment:
-        raise Failure(
-            f'invalid value "{text}" for flag -env: expected name=value, or a variable that this shell exports'
-        )
-    return name, value if equals else call.environment[name]
+    return name, value if equals else None
 
 
 def _duration(flag: str, text: str) -> str:
@@ -134,7 +118,7 @@ def _value(call: Call, declared: Flag, syntax: Syntax) -> object:
             except ValueError:
                 raise invalid(call.text(flag), "a number" + ", or MODEL:N such as A100:2" * (flag == "gpus")) from None
         case "pairs" if flag == "env":
-            return dict(_variable(call, text) for text in call.texts(flag))
+            return dict(map(_variable, call.texts(flag)))
         case "pairs":
             if wrong := [pair for pair in call.texts(flag) if "=" not in pair]:
                 raise invalid(wrong[0], "name=value")

@@ -15,12 +15,12 @@ from orch.core.state.snapshot import Snapshot
 from orch.model.command import RootKeyDelete, RootKeyUpsert, VarApplyState
 from orch.model.errors import BadRequest, NotFound, UserError
 from orch.model.responses.write_responses import WriteResponse
+from orch.model.run_data.names import MAX_VARIABLE_BYTES
 from orch.model.spec.files.durations import parse_duration
 from orch.model.tenants.security import RootKey, StoredVariable, VariableLock
 from orch.model.values import HOUR, SECOND
 
 PATH: Final = re.compile(r"[a-zA-Z0-9-_~/]{1,128}")
-MAX_BYTES: Final = 64 << 10
 SHORTEST_TTL: Final = 10 * SECOND
 LONGEST_TTL: Final = 24 * HOUR
 DEFAULT_TTL: Final = 15 * SECOND
@@ -44,7 +44,7 @@ def check(path: str, items: Mapping[str, str]) -> None:
         )
     if first == "nomad" and rest.startswith("job-templates/") and rest.count("/") > 1:
         raise BadRequest('a job template\'s path has one name after the prefix, such as "nomad/job-templates/web"')
-    if sum(len(name.encode()) + len(value.encode()) for name, value in items.items()) > MAX_BYTES:
+    if sum(len(name.encode()) + len(value.encode()) for name, value in items.items()) > MAX_VARIABLE_BYTES:
         raise BadRequest("the keys and values of a variable must not exceed 64 KiB together")
 
 

@@ -25,6 +25,8 @@ PREPARING: Final = ".orch-preparing"
 """A file in `local/` while a run installs its Python and packages (`task/launch.py`)."""
 DIRTY_SUFFIX: Final = "-dirty"
 """Ends the commit of a run whose tracked files differ from that commit."""
+MAX_VARIABLE_BYTES: Final = 64 << 10
+"""The keys and values of one variable together, and so all secrets of a run."""
 
 
 def variable_path(job_id: str, release: str = "") -> str:

@@ -17,7 +17,7 @@ from orch.sdk.launch.functions.arguments import Call
 from orch.sdk.launch.functions.module_state import TaskEnvironment
 from orch.sdk.launch.settings.array_items import check_max_parallel
 from orch.sdk.launch.settings.run_checks import item_stop, timeout_seconds
-from orch.sdk.launch.settings.run_inputs import Volume, secret_values
+from orch.sdk.launch.settings.run_inputs import Volume
 from orch.sdk.launch.settings.run_options import RunOptions
 from orch.task.calls.standin import IN_CALL, nested_run_error
 from orch.task.plan import Plan
@@ -90,8 +90,8 @@ def _prepare(method: str, settings: FunctionSettings) -> tuple[RunOptions, TaskE
     run = options_of(settings)
     global_sides.check_names(settings.get("globals"))
     environment = TaskEnvironment(
-        names=run.task.get("env") or (),
-        secrets=secret_values(settings.get("secrets", ())),
+        names=run.variables.public,
+        secrets=run.variables.secrets,
         volumes=[Volume.parse(text).destination for text in settings.get("volumes", ())],
         sides=settings.get("globals"),
     )

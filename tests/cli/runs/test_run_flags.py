@@ -11,15 +11,7 @@ from orch.cli.flags import parse
 from orch.cli.runs.run_flags import settings_of
 from tests.support.cases import cases
 
-SHELL = {"OWN": "mine", "ORCH_ADDR": "http://127.0.0.1:9", "ORCH_CONTEXT": "none"}
-
-
-@pytest.fixture(autouse=True)
-def directory(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    (tmp_path / "first").write_text("A=first\nB=first\nC=first")
-    (tmp_path / "second").write_text("B=second\nC=second")
-    (tmp_path / "latin").write_bytes(b"A=\xe9")
+SHELL = {"ORCH_ADDR": "http://127.0.0.1:9", "ORCH_CONTEXT": "none"}
 
 
 def settings(line):
@@ -40,12 +32,9 @@ def settings(line):
     days=("-time-limit 2d", {"time_limit": "48h"}),
     exit_codes=("-fail-on-exit-code 3 -fail-on-exit-code 4", {"fail_on_exit_codes": [3, 4]}),
     pairs_split_once=("-meta a=b=c", {"meta": {"a": "b=c"}}),
-    a_name_alone_takes_the_shells_value=("-env OWN -env A=1", {"env": {"OWN": "mine", "A": "1"}}),
+    a_name_alone_has_no_value=("-env OWN -env A=1", {"env": {"OWN": None, "A": "1"}}),
     an_empty_value_stays_empty=("-env OWN=", {"env": {"OWN": ""}}),
-    a_later_file_wins_and_a_flag_wins_over_files=(
-        "-env C=flag -env-file first -env-file second",
-        {"env": {"A": "first", "B": "second", "C": "flag"}},
-    ),
+    files_keep_their_order=("-env-file first -env-file second", {"env_file": ("first", "second")}),
 )
 def test_settings(line, expected):
     assert settings(line) == expected
@@ -62,11 +51,8 @@ def test_rdma_asks_for_the_adapters():
         ("-gpus many", "expected a number, or MODEL:N"),
         ("-cpus A100", "expected a number$"),
         ("-time-limit soon", "expected a duration"),
-        ("-env ABSENT", "a variable that this shell exports"),
         ("-meta OWN", "expected name=value"),
         ("-requeue-on-exit-code x", "expected an exit code"),
-        ("-env-file absent", "cannot read the -env-file absent"),
-        ("-env-file latin", "latin: line 1 is not valid text"),
     ],
 )
 def test_errors(line, error):

@@ -1,13 +1,7 @@
 """The values of a run's flags, and the explanations of a run that cannot fit or has failed."""
 
-from contextlib import suppress
-
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
-from orch.cli.failure import Failure
-from orch.cli.runs.env_files import parse, read_env_file
 from orch.cli.runs.run_fit import shortage
 from orch.cli.runs.run_hints import hint_for
 from orch.model.errors import BadRequest
@@ -18,30 +12,6 @@ from orch.sdk.launch.settings.run_root import rooted
 from orch.task.packages.installation import pip_flags
 from orch.task.processes.commands import find_program
 from tests.support.projects import write
-
-ENV = """# comment\nexport A=1 # note\nB = 'x # y'\n\nC="two\nlines\\t\\""\nURL=a#b=c\nEMPTY=\nOWN\n"""
-
-
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
-@pytest.mark.parametrize("ending", ["\n", "\r\n", "\r"])
-def test_an_env_file_is_read_however_it_was_saved(tmp_path, encoding, ending):
-    (tmp_path / "env").write_bytes(ENV.replace("\n", ending).encode(encoding))
-    expected = {"A": "1", "B": "x # y", "C": 'two\nlines\t"', "URL": "a#b=c", "EMPTY": "", "OWN": "mine"}
-    assert read_env_file(str(tmp_path / "env"), {"OWN": "mine"}) == expected
-
-
-@pytest.mark.parametrize("line", ['A="private', "A='private'x", "private", "1=private", "A: private", "A=private\0"])
-def test_an_error_names_the_line_but_no_value(tmp_path, line):
-    (tmp_path / "env").write_text(f"B=1\n\n{line}\n")
-    with pytest.raises(Failure, match="env, line 3") as error:
-        read_env_file(str(tmp_path / "env"), {})
-    assert "private" not in str(error.value)
-
-
-@given(st.text("A=#'\"\\ \n\r\0export"))
-def test_any_text_gives_variables_or_an_error(text):
-    with suppress(ValueError):
-        assert all(name and "\0" not in value for name, value in parse(text, {}).items())
 
 
 def test_durations_take_days_in_python():
@@ -187,16 +157,3 @@ def test_a_hint_follows_the_projects_layout(tmp_path, files, module, settings, a
     write(tmp_path, dict.fromkeys([*files, "sub/train.py"], ""))
     hint = hint_for(f"No module named '{module}'", settings, tmp_path / "sub")
     assert advice in hint if advice else not hint
-
-
-@pytest.mark.parametrize(
-    ("written", "value"),
-    [
-        (r"'\n\$\'\\'", "\\n\\$'\\"),
-        (r'"\$\\$\\\q\r"', "$\\$\\\\q\r"),
-        (r"\$\n # \"", r"\$\n"),
-        ('"${HOME}"', "${HOME}"),
-    ],
-)
-def test_escapes_depend_on_the_quotes_and_nothing_is_expanded(written, value):
-    assert parse(f"A={written}", {"HOME": "/"}) == {"A": value}

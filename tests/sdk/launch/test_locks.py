@@ -320,7 +320,9 @@ def test_uv_lock_decides_the_source_and_the_hash(root, url, run, source):
 def test_a_lock_that_is_not_installed_is_named(root, name):
     write(root, {name: "", "pyproject.toml": '[project]\nname = "app"\nversion = "1"\n'})
     for settings in ({}, {"project": "."}):
-        [warning] = RunEnvironment(root, settings, {"command": ["true"]}, uploads_directory=True).packages.warnings
+        [warning] = RunEnvironment(
+            root, settings, {"command": ["true"]}, settings.get("env", {}), uploads_directory=True
+        ).packages.warnings
         assert name in warning
     if name in UNREAD_LOCKS:
         with pytest.raises(BadRequest, match=f"a run cannot install {name}"):

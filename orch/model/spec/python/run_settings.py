@@ -107,10 +107,19 @@ class OwnSettings(TypedDict, total=False):
             section="Files and data",
         ),
     ]
+    env_file: Annotated[
+        str | Path | Paths,
+        Setting(
+            "Dotenv file, such as .env, whose variables the run gets as secrets.",
+            "env-file file",
+            "texts",
+            section="Packages and variables",
+        ),
+    ]
     secrets: Annotated[
         Sequence[str] | Mapping[str, str],
         Setting(
-            "Variable of this shell that the run gets, and that the job does not show.",
+            "Variable of this shell or of an env file that the run gets, and that the job does not show.",
             "secret name",
             "texts",
             section="Packages and variables",

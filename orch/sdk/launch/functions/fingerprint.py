@@ -23,7 +23,6 @@ from orch.sdk.client.sync_client import Client
 from orch.sdk.launch.functions.bundle import Bundle
 from orch.sdk.launch.pins.packages import packages_of
 from orch.sdk.launch.settings.run_data_settings import DataSettings
-from orch.sdk.launch.settings.run_inputs import secret_values
 from orch.sdk.launch.settings.run_options import RunOptions
 from orch.sdk.launch.uploads.git_state import git_text
 from orch.sdk.launch.uploads.project_files import Stamp, stamp_of, survey
@@ -45,7 +44,7 @@ def fingerprint(run: RunOptions, bundle: Bundle, client: Client) -> str:
         facts = [
             (client.address, client.token, client.namespace, client.region),
             settings,
-            secret_values(run.settings.get("secrets", ())),
+            run.variables,
             bundle.paths,
             list(_entries(bundle.entries)),
             list(_project(run)),
@@ -90,8 +89,7 @@ def _project(run: RunOptions) -> Iterator[object]:
     if not (run.uploads_directory or any(settings.get(name) for name in _WITH_FILES)):
         return
     root = run.root
-    env = {name: str(value) for name, value in (settings.get("env") or {}).items()}
-    packages = packages_of(root, settings, None, env)
+    packages = packages_of(root, settings, None, run.variables.known_values)
     yield packages.pip, packages.requirements, packages.project, packages.pins
     yield from _entries(packages.outside)
     inputs = [given.path for given in DataSettings.of(settings, root).inputs]

@@ -25,10 +25,12 @@ _MANAGERS: Final = ("uv", "uvx", "poetry", "conda", "mamba", "micromamba", "pixi
 
 @final
 class RunEnvironment:
-    def __init__(self, root: Path, settings: RunSettings, plan: Plan, *, uploads_directory: bool) -> None:
+    def __init__(
+        self, root: Path, settings: RunSettings, plan: Plan, env: Mapping[str, str], *, uploads_directory: bool
+    ) -> None:
         """Reads only local files. Raises: BadRequest."""
         self._settings = settings
-        self._env = {name: str(value) for name, value in (settings.get("env") or {}).items()}
+        self._env = env
         script = root / plan["script"][1] if "script" in plan else None
         self.packages = packages_of(root, settings, script, self._env, plan.get("directory", ""))
         self.constraints: list[Mapping[str, str]] = []

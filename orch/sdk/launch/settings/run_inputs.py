@@ -1,10 +1,9 @@
-"""The secrets and volumes of a run: checked before anything is queued, and turned into parts of its job."""
+"""The paths and volumes of a run: checked before anything is queued, and turned into parts of its job."""
 
 from __future__ import annotations
 
 import os
 import re
-from collections.abc import Mapping, Sequence
 from pathlib import Path, PurePosixPath
 from typing import Final, NamedTuple
 
@@ -12,8 +11,8 @@ from orch.model.errors import BadRequest, Forbidden, NotFound
 from orch.sdk.client import api
 from orch.sdk.client.sync_client import Client
 
-SECRET_BLOCK: Final = "run"
-_VARIABLE: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
+VARIABLE_NAME: Final = re.compile(r"\w[\w.-]*", re.ASCII)
+"""The names that a reference to a secret can hold."""
 
 
 def inside(root: Path, given: str | Path, what: str) -> str:
@@ -34,17 +33,6 @@ def output_name(root: Path, given: str | Path) -> str:
             "no output, since `orch job outputs -edits JOB` downloads them"
         )
     return name
-
-
-def secret_values(secrets: Sequence[str] | Mapping[str, str]) -> dict[str, str]:
-    """The values, from the mapping or from this process's environment. Raises: BadRequest."""
-    for name in secrets:
-        if not _VARIABLE.fullmatch(name):
-            shown = name.partition("=")[0]  # what follows may be the secret
-            raise BadRequest(f"a secret is the name of an environment variable: export {shown}, and pass only the name")
-        if not isinstance(secrets, Mapping) and not os.environ.get(name):
-            raise BadRequest(f"the secret {name} is not set here: export {name}, and try again")
-    return dict(secrets) if isinstance(secrets, Mapping) else {name: os.environ[name] for name in secrets}
 
 
 class Volume(NamedTuple):

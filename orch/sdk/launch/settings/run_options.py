@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import functools
 import logging
+import os
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
@@ -21,8 +23,9 @@ from orch.sdk.launch.settings import run_inputs
 from orch.sdk.launch.settings.run_checks import check_settings
 from orch.sdk.launch.settings.run_data_settings import DataSettings
 from orch.sdk.launch.settings.run_devices import device_settings
-from orch.sdk.launch.settings.run_inputs import SECRET_BLOCK, Volume, inside, output_name
+from orch.sdk.launch.settings.run_inputs import Volume, inside, output_name
 from orch.sdk.launch.settings.run_names import command_line, new_job_id
+from orch.sdk.launch.settings.run_variables import SECRET_BLOCK, RunVariables, variables_of
 from orch.sdk.launch.uploads import git_state, upload
 from orch.sdk.launch.uploads.git_directory import git_directory
 from orch.sdk.launch.uploads.libraries import SAVING, saving_package
@@ -111,6 +114,11 @@ class RunOptions:
         """The directory that the run's paths are relative to."""
         return Path(self.settings.get("working_dir") or ".").resolve()
 
+    @functools.cached_property
+    def variables(self) -> RunVariables:
+        """Read at the submission, and only once, because an env file may be a pipe. Raises: BadRequest."""
+        return variables_of(self.settings, self.root, os.environ)
+
     @property
     def _data(self) -> DataSettings:
         return DataSettings.of(self.settings, self.root)
@@ -133,15 +141,17 @@ class RunOptions:
         uploaded: Mapping[str, object],
         volumes: Sequence[Mapping[str, object]] = (),
         kept: Mapping[str, object] | None = None,
+        variables: RunVariables | None = None,
     ) -> builders.Job:
         """`uploaded` has the `run` block's fields about the upload, and `volumes` has a block for each volume.
 
-        `kept` has the task's outputs and checkpoint.
+        `kept` has the task's outputs and checkpoint. Without `variables`, the job has `env` as it is written.
         """
+        variables = variables or RunVariables(self.settings.get("env") or {})
         disk = builders.to_mib("disk", self.settings.get("disk"))
         group = builders.Group(
             "main",
-            self._task(job_id, len(volumes), kept or {}),
+            self._task(job_id, variables, len(volumes), kept or {}),
             count=self.gang_size or workers,
             ports=self._ports(),
             network_mode=self._network_mode or None,
@@ -151,7 +161,7 @@ class RunOptions:
             volume={f"volume{at}": block for at, block in enumerate(volumes)} or None,
             **self._kind_of_group(),
         )
-        shared = {**uploaded, "owns_secrets": bool(self.settings.get("secrets")), "whole_output": self.whole_output}
+        shared = {**uploaded, "owns_secrets": bool(variables.secrets), "whole_output": self.whole_output}
         run = {**self.kind, **{name: value for name, value in shared.items() if value}}
         settings = {**self.job, **self._kind_of_job(), "nodes": self.gang_size or None}
         settings["meta"] = settings.get("meta") or None
@@ -160,7 +170,7 @@ class RunOptions:
             settings["gang_within"] = f"${{{within}}}"
         return builders.Job(job_id, group, **settings)
 
-    def _task(self, job_id: str, volumes: int, kept: Mapping[str, object]) -> builders.Task:
+    def _task(self, job_id: str, variables: RunVariables, volumes: int, kept: Mapping[str, object]) -> builders.Task:
         arguments = [RUN_PROGRAM, "run"]
         run = builders.Driver("python", args=arguments)
         if image := self.settings.get("image"):
@@ -172,8 +182,7 @@ class RunOptions:
             **self.task,
             **device_settings(self.settings),
         }
-        secret_env = {name: f"${{secret.{SECRET_BLOCK}.{name}}}" for name in self.settings.get("secrets", ())}
-        settings["env"] = {"PYTHONUNBUFFERED": "1", **(settings.get("env") or {}), **secret_env}
+        settings["env"] = {"PYTHONUNBUFFERED": "1", **variables.task_env()}
         if self.release:
             settings["env"][RELEASE_VARIABLE] = self.release
         if kill_signal := settings.get("kill_signal"):
@@ -184,7 +193,7 @@ class RunOptions:
             for at, volume in enumerate(self._volumes[:volumes])
         ]
         for name, blocks in (
-            ("secret", [secret] * bool(secret_env)),
+            ("secret", [secret] if variables.secrets else []),
             ("volume_mount", mounts),
         ):
             given = settings.get(name) or ()
@@ -272,11 +281,12 @@ class RunOptions:
         connect: Callable[[], Client],
     ) -> PreparedRun:
         """The run's job and input. `connect` is called after the checks that need no cluster."""
-        environment = RunEnvironment(self.root, self.settings, plan, uploads_directory=self.uploads_directory)
-        secrets = run_inputs.secret_values(self.settings.get("secrets", ()))
+        variables = self.variables
+        variables.check(has_regions=bool(self.job.get("regions")))
+        environment = RunEnvironment(
+            self.root, self.settings, plan, variables.known_values, uploads_directory=self.uploads_directory
+        )
         kept = self._kept(is_single=plan.get("calls", 1) == 1, is_array="array" in plan)
-        if secrets and self.job.get("regions"):
-            raise BadRequest("a run's secrets are stored in one region, so they cannot be combined with regions")
         client = connect()
         namespace = self.job.get("namespace") or client.namespace or "default"
         generation = ""
@@ -307,7 +317,7 @@ class RunOptions:
         files_to_send = upload.Upload(plan, entries, tree, shown_as or command_line(plan, name))
         job_id = self._job_id(name)
         uploaded = {"commit": git.label if git else "", "directory": plan.get("directory", "")}
-        job = self._job(job_id, plan.get("workers", 1), uploaded, volumes, kept)
+        job = self._job(job_id, plan.get("workers", 1), uploaded, volumes, kept, variables)
         document = {**job.to_json()["Job"], "Namespace": namespace, "Name": self.settings.get("name") or job_id}
         if has_packages(plan):
             document["TaskGroups"][0]["Tasks"][0]["Env"][HAS_PACKAGES] = "1"
@@ -319,7 +329,7 @@ class RunOptions:
             job,
             document,
             files_to_send,
-            secrets,
+            variables.secrets,
             self._earlier_id,
             generation,
             self.release,

@@ -13,7 +13,7 @@ from orch.model.spec.python.run_settings import ProgramSettings
 from orch.sdk.launch.settings.run_checks import check_settings
 from orch.sdk.launch.uploads.project_files import is_bare_name
 
-_PATHS: Final = ("include", "outputs", "requirements", "checkpoint", "project")
+_PATHS: Final = ("include", "outputs", "requirements", "checkpoint", "project", "env_file")
 _LOCAL_REQUIREMENT: Final = re.compile(r"(-[re]\s*|)(\.[^@]*|[^@]+\.txt)")
 
 

@@ -108,7 +108,7 @@ def test_a_project_with_only_setup_py_is_installed_as_editable(tmp_path):
 def test_a_wrong_selection_is_rejected(tmp_path, settings, message):
     write(tmp_path, {"pyproject.toml": POETRY, "poetry.lock": POETRY_LOCK})
     with pytest.raises(BadRequest, match=message):
-        RunEnvironment(tmp_path, settings, {"command": ["true"]}, uploads_directory=True)
+        RunEnvironment(tmp_path, settings, {"command": ["true"]}, settings.get("env", {}), uploads_directory=True)
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
@@ -138,7 +138,9 @@ def test_damaged_files_are_read_or_rejected(tmp_path, cases):
         settings = {"project": "."} if name.startswith("p") else {"requirements": "environment.yml"}
         write(tmp_path, {"more.txt": ""})
         with contextlib.suppress(BadRequest):
-            RunEnvironment(tmp_path, settings, {"script": ["--", "s.py"]}, uploads_directory=True)
+            RunEnvironment(
+                tmp_path, settings, {"script": ["--", "s.py"]}, settings.get("env", {}), uploads_directory=True
+            )
 
 
 OLD = Offer("3.11.7", ["3.11.7"], downloads=False)
