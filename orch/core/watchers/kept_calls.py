@@ -16,17 +16,23 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 from orch.core.state.snapshot import Snapshot
 from orch.core.watchers.calls import CallQueue
 from orch.model.allocs.alloc import Allocation
 from orch.model.jobs.job import DEAD, Job
-from orch.model.runs.calls import MAX_CALLS, LogEntry, Submission
+from orch.model.runs.calls import MAX_CALLS, LogEntry, Outcome, Submission
 from orch.model.values import SECOND
+from orch.task.calls import heads
 
 FIRST_CALL_SECONDS: Final = 60.0
 """The caller registers the job before it sends the first call, and may have large arguments to upload in between."""
+
+
+def failure(call: int, reason: str) -> Outcome:
+    """The outcome of a call that no worker can report."""
+    return Outcome(call=call, is_error=True, head=heads.inline(f"{reason}\n".encode()))
 
 
 def seconds_to_retirement(state: Snapshot, workers: Iterable[Allocation], *, now: int) -> float:
@@ -44,6 +50,13 @@ def seconds_to_retirement(state: Snapshot, workers: Iterable[Allocation], *, now
     return max(seconds, 0.0)
 
 
+class AcceptedCall(NamedTuple):
+    """The name of the entry that has added a call, and the call's key. They name the blobs of its arguments."""
+
+    entry: str
+    key: str
+
+
 @final
 class KeptCalls:
     """What the log of a job with `keep_warm` has besides claims and outcomes. Times are monotonic seconds."""
@@ -51,8 +64,8 @@ class KeptCalls:
     def __init__(self, queue: CallQueue, keep_seconds: float, now: float) -> None:
         self.is_closed = False
         self.calls_by_key: dict[str, int] = {}
-        self.submissions: list[str] = []
-        """For each call, the name of the entry with its arguments."""
+        self.submissions: list[AcceptedCall] = []
+        """By position."""
         self.reports: dict[int, str] = {}
         """For each finished call, the name of the entry with its newest outcome."""
         self._queue = queue
@@ -64,11 +77,16 @@ class KeptCalls:
         """Take the next entry of the log, which the queue takes too."""
         if entry.submission is not None:
             self.calls_by_key[entry.submission.key] = len(self.submissions)
-            self.submissions.append(name)
+            self.submissions.append(AcceptedCall(name, entry.submission.key))
         for outcome in entry.outcomes:
             self.reports[outcome.call] = name
             self._active_at = now
         self.is_closed = self.is_closed or entry.closes
+
+    def finished(self, calls: Iterable[int]) -> list[AcceptedCall]:
+        """Those of these calls that have an outcome, and so no longer need their arguments."""
+        queue = self._queue
+        return [self.submissions[call] for call in calls if 0 <= call < queue.total and not queue.is_open(call)]
 
     @property
     def is_idle(self) -> bool:

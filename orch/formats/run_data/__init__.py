@@ -7,6 +7,7 @@
 | `collected.py` | a collected job's outputs and logs, in the archive or on a node | 0.3.0 | history needs them |
 | `result_blobs.py` | one blob for each outcome of a call | 0.2.0 | the SDK reads results |
 | `item_listings.py` | a listing of each item's outputs | 0.4.0 | an array's files are read |
+| `whole_entries.py` | call log entries that contain their arguments | 0.6.0 | a call is granted |
 
 The SDK reads listings through `listed_blocks.py`, and a server through `served_listings.py`.
 """

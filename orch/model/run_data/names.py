@@ -29,6 +29,14 @@ MAX_VARIABLE_BYTES: Final = 64 << 10
 """The keys and values of one variable together, and so all secrets of a run."""
 
 
+def argument_part(key: str, number: int) -> str:
+    """A blob with a part of the large arguments of the call that has this key. Parts count from 0.
+
+    No other call names the blob, so the call's outcome deletes it. Equal parts still share their chunks.
+    """
+    return f"{ARGUMENTS_PREFIX}{key}-{number}"
+
+
 def variable_path(job_id: str, release: str = "") -> str:
     """The variable that all tasks of a job may read, or only those of one release."""
     if release:  # unlike an endpoint's name, a path has no dots, and all of it must fit in 128 characters

@@ -104,7 +104,7 @@ class LogEntry(Record):
     """One accepted exchange or submission; `previous` names the blob of the entry before it.
 
     The fields after `outcomes` are only in the log of a kept worker. `output` is that of the first outcome's call.
-    `closes`: the job takes no further call.
+    `closes`: the job takes no further call. `core/run_data/call_blobs.py` says how an entry is stored.
     """
 
     previous: str = ""

@@ -203,6 +203,11 @@ class Sweep:
     def next_round(self, memory_mb: int | None) -> dict[str, object] | None:
         """Once the job has ended: its version that makes the calls without a result; None if there are none."""
         missing = sum(not isinstance(one, Outcome) or one.is_error for one in self._outcomes())
+        if missing and len(self._seen) == self.total and "KeptWorker" in run_of(self.job):
+            raise BadRequest(
+                f"job {self._handle.id!r} has keep_warm, which deletes the arguments of a finished call: "
+                "submit the failed calls again"
+            )
         if not missing:
             return None
         self._check_has_log("retry its calls")

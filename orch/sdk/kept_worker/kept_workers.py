@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import base64
 import functools
-import hashlib
 import secrets
 import threading
 from collections.abc import Callable
@@ -12,7 +11,7 @@ from contextlib import suppress
 from typing import Final
 
 from orch.model.errors import Forbidden, NotFound, Unavailable
-from orch.model.run_data.names import ARGUMENTS_PREFIX, PART_BYTES
+from orch.model.run_data.names import PART_BYTES, argument_part
 from orch.model.runs.calls import INLINE_ARGUMENT_BYTES
 from orch.sdk.client import api
 from orch.sdk.client.sync_client import Client
@@ -68,23 +67,24 @@ def _remember(fingerprint: str, job: JobHandle, *, is_unchanged: bool) -> None:
 
 def _add_call(job: JobHandle, arguments: bytes) -> int | None:
     """The call's position in the job; None if the job takes no more calls."""
+    key = secrets.token_hex(16)
     try:
-        head = heads.inline(arguments) if len(arguments) <= INLINE_ARGUMENT_BYTES else _store(job, arguments)
+        head = heads.inline(arguments) if len(arguments) <= INLINE_ARGUMENT_BYTES else _store(job, key, arguments)
     except NotFound:  # the job was garbage-collected
         return None
-    submission = {"Key": secrets.token_hex(16), "Arguments": base64.b64encode(head).decode()}
+    submission = {"Key": key, "Arguments": base64.b64encode(head).decode()}
     request = functools.partial(job.client.put, "/v1/calls/submit", submission, job=job.id, namespace=job.namespace)
     position: int | None = patiently(request).data["Call"]
     return position
 
 
-def _store(job: JobHandle, arguments: bytes) -> bytes:
+def _store(job: JobHandle, key: str, arguments: bytes) -> bytes:
     """Upload large arguments as blobs of the job, and return the head that names the blobs."""
     names = []
     with Meter("Uploading", len(arguments)) as meter:
-        for start in range(0, len(arguments), PART_BYTES):
+        for number, start in enumerate(range(0, len(arguments), PART_BYTES)):
             part = arguments[start : start + PART_BYTES]
-            name = ARGUMENTS_PREFIX + hashlib.sha256(part).hexdigest()[:32]
+            name = argument_part(key, number)
             request = api.put_blob(name, part, job=job.id, namespace=job.namespace)
             patiently(functools.partial(request.send, job.client))
             names.append(name)

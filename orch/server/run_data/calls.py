@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final, final
@@ -24,11 +24,12 @@ from orch.common.rpc.transport import NoActor
 from orch.core.broker.giving_way import should_give_way
 from orch.core.operations.context import Context
 from orch.core.operations.replies import evaluation_of
-from orch.core.run_data.chunks import INLINE_BYTES
+from orch.core.run_data import call_blobs
 from orch.core.state.run_data import stored
 from orch.core.state.workloads.job_history import collected_job
 from orch.core.watchers.calls import CallQueue, Standing, standing
-from orch.core.watchers.kept_calls import KeptCalls, seconds_to_retirement
+from orch.core.watchers.kept_calls import KeptCalls, failure, seconds_to_retirement
+from orch.formats.run_data.whole_entries import needs_whole_entries
 from orch.model.allocs.alloc import DesiredTransition
 from orch.model.allocs.termination import Reason
 from orch.model.command import AllocUpdateDesiredTransition
@@ -39,7 +40,6 @@ from orch.model.jobs.run import KeptWorkerRun
 from orch.model.method import Method, R
 from orch.model.run_data.stored import JobKey, Owner
 from orch.model.runs.calls import (
-    LOG_PREFIX,
     MAX_ITEMS,
     Exchange,
     Grant,
@@ -56,6 +56,7 @@ from orch.model.values import SECOND
 from orch.server.consensus.replica import Replica
 from orch.server.rpc.router import Router
 from orch.server.run_data import item_publishing
+from orch.server.run_data.call_arguments import CallArguments
 from orch.server.run_data.idle_workers import IdleWorker
 from orch.server.run_data.store import RunDataStore
 from orch.server.run_data.worker_counts import WorkerCount
@@ -65,8 +66,6 @@ CALL_SECONDS: Final = 45.0
 MAX_WAIT_SECONDS: Final = 10.0
 """The longest time for which the leader holds a request, well below `CALL_SECONDS`."""
 PAGE_BYTES: Final = 4 << 20
-INLINE_CALL_BYTES: Final = 256
-"""An entry whose outcomes are no larger on average is a part of its record in the Raft log."""
 LOAD_AT_ONCE: Final = 50
 IDLE_SECONDS: Final = 600.0
 """How long the leader keeps an unused log in memory."""
@@ -90,7 +89,8 @@ class _Log:
     publishing: asyncio.Task[None] | None = None
     """Outlasts the request that started it, which may time out first."""
     kept: IdleWorker | None = None
-    """Only for the job of a kept worker."""
+    arguments: CallArguments | None = None
+    """Both only for the job of a kept worker."""
     counting: asyncio.Task[None] | None = None
     """Adjusts the number of a map's or an array's workers while any of them is live."""
     used: float = 0.0
@@ -113,12 +113,9 @@ class _Log:
             self.grown.set()
             self.grown = asyncio.Event()
 
-
-def _without_contents(entry: LogEntry) -> LogEntry:
-    """All that a replay needs of an entry."""
-    outcomes = tuple(replace(outcome, head=b"") for outcome in entry.outcomes)
-    submission = entry.submission and replace(entry.submission, arguments=b"")
-    return replace(entry, outcomes=outcomes, submission=submission, output=None)
+    def free_arguments(self, calls: Iterable[int]) -> None:
+        if self.kept is not None and self.arguments is not None:
+            self.arguments.free(self.kept.calls.finished(calls))
 
 
 @final
@@ -238,9 +235,13 @@ class CallLogs:
         grant = log.queue.grant(exchange.worker, self._standing)
         if not (exchange.want and grant.calls):
             return Grant(should_wait=grant.should_wait or not kept.calls.is_closed)
-        submission = (await self._entry(log, kept.calls.submissions[grant.calls[0]])).submission
-        assert submission is not None
-        return Grant(calls=grant.calls[:1], arguments=submission.arguments)
+        call = grant.calls[0]
+        assert log.arguments is not None
+        if arguments := await log.arguments.read(kept.calls.submissions[call]):
+            return Grant(calls=(call,), arguments=arguments)
+        lost = failure(call, "the arguments of the call are no longer stored: submit the call again")
+        await self._append(log, LogEntry(previous=log.head, round=log.queue.round, outcomes=(lost,)))
+        return Grant(should_wait=True)
 
     async def _submit(self, log: _Log, job: Job, submission: Submission) -> Grant:
         """Add a call to the job of a kept worker. The response has the call, unless the job takes no more calls."""
@@ -372,7 +373,8 @@ class CallLogs:
             raise BadRequest(f"job {job.id!r} does not run an @orch.function, so it has no calls")
         kind = kind_of(job)
         log = await self._loaded(owner, total, kind.keep_warm / SECOND if isinstance(kind, KeptWorkerRun) else None)
-        log.queue.begin(round_of(job))
+        if log.kept is None:  # a kept worker's failed calls have no arguments left for another round
+            log.queue.begin(round_of(job))
         return log, job
 
     async def _collected(self, key: JobKey) -> _Log | None:
@@ -398,16 +400,17 @@ class CallLogs:
                     if keep_seconds is not None:
                         calls = KeptCalls(log.queue, keep_seconds, time.monotonic())
                         log.kept = IdleWorker(self._replica, calls, self._now, self._search_for_room)
+                        log.arguments = CallArguments(self._replica, self._store, owner, lambda: self._is_current(log))
                     await self._load(log)
         return log
 
     async def _load(self, log: _Log) -> None:
         names = (record.name for record in self._replica.store.snapshot().data_records(log.owner))
-        name = max((name for name in names if name.startswith(LOG_PREFIX)), default="")
+        name = call_blobs.newest_entry(names)
         chain = []
         while name:
-            entry = await self._entry(log, name)
-            chain.append((name, _without_contents(entry)))
+            entry = await self._read(log, name)
+            chain.append((name, call_blobs.without_contents(entry)))
             name = entry.previous
             if len(chain) % LOAD_AT_ONCE == 0:
                 await asyncio.sleep(0)
@@ -415,25 +418,35 @@ class CallLogs:
             log.add(name, entry)
             if number % LOAD_AT_ONCE == 0:
                 await asyncio.sleep(0)  # a new leader replays up to 200,000 entries
+        for first in range(0, log.queue.total if log.kept else 0, LOAD_AT_ONCE):
+            log.free_arguments(range(first, first + LOAD_AT_ONCE))  # what the previous leader has left
+            await asyncio.sleep(0)
         log.is_loaded = True
 
     async def _entry(self, log: _Log, name: str) -> LogEntry:
+        """An entry with its outcomes and its output."""
+        report = call_blobs.report_name(name)
+        return await self._read(log, report if self._store.record(log.owner, report) else name)
+
+    async def _read(self, log: _Log, name: str) -> LogEntry:
         if (data := await self._store.read(log.owner, name)) is None:
             raise DataLost(f"stored run data is lost: no server has blob {name} of job {log.owner[1]!r}")
         return unpack(data, LogEntry)
 
     async def _append(self, log: _Log, entry: LogEntry) -> None:
         name = entry_name(log.head, log.term, next(self._counter))
+        is_whole = log.kept is None or needs_whole_entries(self._replica.store.snapshot().level)
+        blobs = {name: pack(entry)} if is_whole else call_blobs.split(name, entry)
+        inline_bytes = call_blobs.inline_bytes(entry)
+        has_arguments = entry.submission is not None  # which only the readers of an upload may see
         try:
-            inline_bytes = INLINE_BYTES + INLINE_CALL_BYTES * len(entry.outcomes) + 5 * len(entry.holding)
-            has_arguments = entry.submission is not None  # which only the readers of an upload may see
-            blobs = {name: pack(entry)}
             await self._store.contents.write(log.owner, blobs, inline_bytes=inline_bytes, is_upload=has_arguments)
         except OrchError as error:
             log.trouble = str(error) if isinstance(error, DiskFull | Unavailable) else ""
             raise
         log.trouble = ""
         log.add(name, entry)
+        log.free_arguments(outcome.call for outcome in entry.outcomes)
 
     async def _page(self, log: _Log, request: CallRequest) -> OutcomePage:
         """A cursor that is not in this leader's chain starts over; the reader skips what it has."""

@@ -3,8 +3,10 @@
 - An acknowledged call has a position of its own, and a repeated submission gets that position again.
 - Each acknowledged call gets exactly one outcome, which is its own result or its cancellation, and never changes.
 - A worker is dismissed in the end, and only after all calls of its job. No further worker starts for that job.
+- A worker gets the arguments of its call, and the arguments of each finished call are deleted in the end.
+- Each entry is a part of the Raft log, although some arguments and results are chunks.
 
-The promises end for a job that a restore drops. All entries are small enough to be a part of the Raft log.
+The promises end for a job that a restore drops.
 """
 
 from __future__ import annotations
@@ -23,14 +25,18 @@ from msgspec.structs import replace
 
 from orch.common.protocols import to_server
 from orch.common.protocols.messages import CallRequest
+from orch.core.run_data.call_blobs import arguments_name, newest_entry
+from orch.core.run_data.chunks import INLINE_BYTES
 from orch.model.allocs.alloc import COMPLETE, LOST, Allocation
 from orch.model.command import AllocClientUpdate, ApplyPlanResults, JobRegister
 from orch.model.command_base import Command
+from orch.model.encoding.codec import unpack
 from orch.model.errors import OrchError, SystemFailure
 from orch.model.jobs.job import BATCH, Job, JobOptions, TaskGroup
 from orch.model.jobs.run import KeptWorkerRun, Run
 from orch.model.method import Method, R
-from orch.model.runs.calls import Exchange, Outcome, Submission
+from orch.model.run_data.stored import DataRecord
+from orch.model.runs.calls import Exchange, LogEntry, Outcome, Submission
 from orch.model.values import MILLISECOND
 from orch.server.run_data import calls, idle_workers
 from orch.sim.checkers import Violation
@@ -44,6 +50,8 @@ CALLERS: Final = 2
 STEP_SECONDS: Final = 0.2
 WAIT_SECONDS: Final = 2.0
 """How long the leader may hold a request, which is less than the simulated clients' timeout."""
+LARGE: Final = b" " * 2 * INLINE_BYTES
+"""Ends the arguments and the results that must be chunks."""
 CANCELLED: Final = b"cancelled"
 
 
@@ -118,6 +126,19 @@ class Calls:
         for job in self._jobs:
             if not job.is_dropped and not (job.id in self._audits and self._audits[job.id].done()):
                 yield f"{job.id} has calls without an outcome" if job.is_dismissed else f"{job.id} keeps its worker"
+            elif not job.is_dropped and self._has_arguments(job):
+                yield f"{job.id} keeps the arguments of finished calls"
+
+    def _records(self, job: _KeptJob) -> tuple[DataRecord, ...]:
+        return self._state().data_records((NAMESPACE, job.id, job.create_index))
+
+    def _has_arguments(self, job: _KeptJob) -> bool:
+        """Whether a call of the log's chain still has arguments. An entry outside the chain has added no call."""
+        records = {record.name: record for record in self._records(job)}
+        name = newest_entry(records)
+        while name and arguments_name(name) not in records:
+            name = unpack(records[name].content.inline, LogEntry).previous
+        return bool(name)
 
     def _spawn(self, work: Callable[..., Awaitable[None]], *arguments: Any) -> asyncio.Task[None]:
         async def until_dropped() -> None:
@@ -187,7 +208,7 @@ class Calls:
                 await asyncio.sleep(rng.uniform(0, 1.2 * keep_seconds))
 
     async def _submit(self, job: _KeptJob, key: str) -> int | None:
-        submission = Submission(key=key, arguments=key.encode())
+        submission = Submission(key=key, arguments=key.encode() + self._rng.choice((b"", b"", LARGE)))
         grant = await self._ask(to_server.EXCHANGE_CALLS, job, submission=submission)
         return grant.calls[0] if grant.calls else None
 
@@ -213,6 +234,8 @@ class Calls:
         positions = sorted(outcome.call for outcome in page.outcomes)
         if positions != list(range(page.total)) or not job.keys.keys() <= set(positions):
             raise Violation("lost call", f"{job.id} has acknowledged {sorted(job.keys)}, and has outcomes {positions}")
+        if large := [record.name for record in self._records(job) if record.has_chunks and "." not in record.name]:
+            raise Violation("large entry", f"a new leader would read {large[0]} of {job.id} from the store")
         self._servers.probes["call finished"] += len(job.keys)
 
     # --- workers ---------------------------------------------------------------------------------------------------

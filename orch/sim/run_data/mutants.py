@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from orch.common.run_data import disk
 from orch.common.run_data.bucket import Bucket
-from orch.core.run_data import cuts, index_objects, rules, swarm, tracker
+from orch.core.run_data import call_blobs, cuts, index_objects, rules, swarm, tracker
 from orch.core.run_data.protocol import Stage
 from orch.core.state.apply import jobs as apply_jobs
 from orch.core.state.apply import named_data as apply_named
@@ -20,8 +20,11 @@ from orch.core.state.snapshots import restoring
 from orch.core.state.snapshots.undone_exits import UndoneExits
 from orch.core.watchers.calls import CallQueue
 from orch.core.watchers.kept_calls import KeptCalls
+from orch.model.encoding.codec import pack
 from orch.model.run_data.stored import Chunk
+from orch.model.runs.calls import LogEntry
 from orch.server.run_data import copies
+from orch.server.run_data.call_arguments import CallArguments
 from orch.server.run_data.durability import Durability
 from orch.server.run_data.index import ChunkIndex
 from orch.server.run_data.index_repair import IndexRepair
@@ -59,6 +62,10 @@ def _asking_all(self: swarm.Swarm, digest: bytes, now: float) -> list[swarm.Ask]
 
 def _reopen(kept: KeptCalls, *_: object, **__: object) -> None:
     kept.is_closed = False
+
+
+def _whole(name: str, entry: LogEntry) -> dict[str, bytes]:
+    return {name: pack(entry)}
 
 
 def _deciding_again(decide: Callable[..., Any]) -> Callable[..., Any]:
@@ -109,4 +116,7 @@ RUN_DATA_MUTANTS: Final = (
         "a call log forgets its keys", KeptCalls, "seconds_left", then(lambda kept, *_, **__: kept.calls_by_key.clear())
     ),
     Mutant("a call log takes a second outcome", CallQueue, "decide", _deciding_again),
+    Mutant("the arguments of finished calls stay", CallArguments, "free", always(None)),
+    Mutant("the arguments of open calls are deleted", KeptCalls, "finished", instead(lambda kept, _: kept.submissions)),
+    Mutant("a call log's entries are stored whole", call_blobs, "split", instead(_whole)),
 )

@@ -6,11 +6,13 @@ A blob is named whole, or as `NAME.START.END` for a range of its bytes.
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+
+_PREFIX = "part-"
 
 
 def _checksum(data: bytes | bytearray) -> str:
-    return f"part-{hashlib.sha256(data).hexdigest()}"
+    return _PREFIX + hashlib.sha256(data).hexdigest()
 
 
 def inline(data: bytes | bytearray) -> bytes:
@@ -21,11 +23,18 @@ def stored(data: bytes | bytearray, blob: str) -> bytes:
     return f"{_checksum(data)} {blob}\n".encode()
 
 
-def join(head: bytes, get: Callable[[str], bytes]) -> bytes:
-    """The data of a head. Raises: ValueError if it is damaged."""
+def parts(head: bytes, get: Callable[[str], bytes]) -> Iterator[bytes]:
+    """The data of a head, one blob at a time. Raises: ValueError after the last part, if the data is damaged."""
     line, _, rest = head.partition(b"\n")
     checksum, *names = line.decode("ascii").split(" ")
-    data = b"".join(map(get, names)) if names else rest
-    if _checksum(data) != checksum:
+    digest = hashlib.sha256()
+    for part in map(get, names) if names else [rest]:
+        digest.update(part)
+        yield part
+    if _PREFIX + digest.hexdigest() != checksum:
         raise ValueError("the stored data does not match its checksum")
-    return data
+
+
+def join(head: bytes, get: Callable[[str], bytes]) -> bytes:
+    """The data of a head. Raises: ValueError if it is damaged."""
+    return b"".join(parts(head, get))

@@ -14,14 +14,14 @@ import select
 import socket
 import sys
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 
 assert sys.platform != "win32"
 
 from .. import node_api  # noqa: E402
 from . import heads  # noqa: E402
-from .claims import Claims  # noqa: E402
+from .claims import Claims, exit_on_faulty_disk  # noqa: E402
 from .outcomes import Outcomes  # noqa: E402
 from .process import CallProcess  # noqa: E402
 from .program import DATA, OFFSET  # noqa: E402
@@ -38,6 +38,8 @@ OUTPUT_BYTES = 32 << 10
 """An outcome has this much of the end of each stream: a few screens. The task's log has all of the output."""
 PIPE_BYTES = 1 << 20
 """The largest capacity that a process without privileges can give a pipe, so that one read empties the pipe."""
+KEPT_FILE_BYTES = 64 << 10
+"""Smaller arguments stay in their file until the next call overwrites them, which is faster than a truncation."""
 WAIT_SECONDS = 10.0
 """How long the leader may hold an exchange, which is the most that the leader allows."""
 RESPONSE_SECONDS = 60.0
@@ -77,13 +79,26 @@ class KeptProcess(CallProcess):
         self._streams = {"Stdout": Stream(1), "Stderr": Stream(2)}
         self._arguments = os.open(f"{DATA}/arguments", os.O_WRONLY)
         self._offsets = os.open(f"{DATA}/offsets", os.O_WRONLY)
+        self._has_large_arguments = False
 
-    def prepare(self, arguments: bytes) -> None:
-        """Make these pickled arguments those of the upload's call 0, which is the call that the process makes."""
-        written = 0
-        while written < len(arguments):
-            written += os.pwrite(self._arguments, memoryview(arguments)[written:], written)
-        os.pwrite(self._offsets, OFFSET.pack(0) + OFFSET.pack(len(arguments)), 0)
+    def prepare(self, parts: Iterable[bytes]) -> None:
+        """Make these pickled arguments those of the upload's call 0, which is the call that the process makes.
+
+        The worker holds one part at a time. So arguments that do not fit into memory end only the calls' process.
+        """
+        size = 0
+        for part in parts:
+            self._has_large_arguments = size + len(part) > KEPT_FILE_BYTES
+            written = 0
+            while written < len(part):
+                written += os.pwrite(self._arguments, memoryview(part)[written:], size + written)
+            size += written
+        os.pwrite(self._offsets, OFFSET.pack(0) + OFFSET.pack(size), 0)
+
+    def free_arguments(self) -> None:
+        if self._has_large_arguments:
+            os.ftruncate(self._arguments, 0)
+            self._has_large_arguments = False
 
     def call(self, number: int, timeout: float | None) -> tuple[bytes, bytes | bytearray]:
         result = super().call(0, timeout)
@@ -148,6 +163,7 @@ class KeptClaims(Claims[Outcomes]):
     def calls(self, stops: Sequence[int], interrupted: Sequence[int] = ()) -> Iterator[int]:
         """Yield each call once its arguments are in place, until the leader dismisses the worker, or until a stop."""
         while not stops:
+            self._process.free_arguments()
             grant = self._await_grant()
             if grant is None:
                 return
@@ -158,8 +174,9 @@ class KeptClaims(Claims[Outcomes]):
             number = grant["Calls"][0]
             self._process.clear_output()
             try:
-                self._process.prepare(heads.join(base64.b64decode(grant["Arguments"]), node_api.get))
-            except (node_api.Rejected, ValueError) as error:
+                self._process.prepare(heads.parts(base64.b64decode(grant["Arguments"]), node_api.get))
+            except (node_api.Rejected, OSError, ValueError) as error:
+                exit_on_faulty_disk()
                 self.outcomes.add(number, f"the arguments cannot be read: {error}\n".encode(), is_error=True)
                 continue
             self._running = [number]

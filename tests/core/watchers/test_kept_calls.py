@@ -96,4 +96,5 @@ def test_a_worker_is_idle_only_between_calls(entries, is_idle):
 def test_each_call_has_its_key_and_its_entries():
     kept = replayed(CALL, LogEntry(submission=Submission(key="second")), DONE)
     assert kept.calls_by_key == {"first": 0, "second": 1}
-    assert (kept.submissions, kept.reports) == (["entry 1", "entry 2"], {0: "entry 3"})
+    assert (kept.submissions, kept.reports) == ([("entry 1", "first"), ("entry 2", "second")], {0: "entry 3"})
+    assert kept.finished(range(-1, 3)) == [("entry 1", "first")]

@@ -109,17 +109,19 @@ def test_a_call_reaches_a_waiting_worker_and_its_reader_with_two_writes(single):
     assert (reader.result(8).outcomes[0].head, reader.result().output.stderr_size) == (b"value", 1)
     page = kept.serve(counts_only=True)
     assert (page.total, page.failed, page.is_idle) == (1, 1, True)
-    assert sorted(record.is_upload for record in kept.entries()) == [False, True]
+    assert sorted(record.is_upload for record in kept.entries() if "." not in record.name) == [False, True]
 
 
-def test_a_failed_call_is_made_again_in_the_next_round(single):
+def test_the_next_round_makes_only_the_calls_without_an_outcome(single):
     kept = Kept(single)
     kept.submit("a")
-    kept.exchange().result()
-    assert not kept.exchange(0, is_error=True).result().calls
+    kept.exchange(0, is_error=True).result()
+    with pytest.raises(BadRequest, match="submit the failed calls again"):
+        orch.Cluster(single.client).job("kept").retry_failed(timeout=8)
+    kept.submit("b")
     job = single.client.get("/v1/job/kept").data
     single.register("kept", Orch={"Run": in_next_round(job)})
-    assert kept.exchange().result().calls == (0,)
+    assert kept.exchange().result().calls == (1,)
 
 
 def test_the_worker_is_dismissed_after_its_time_and_then_no_call_is_taken(single):

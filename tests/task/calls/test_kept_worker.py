@@ -111,3 +111,24 @@ def test_a_log_that_cannot_be_written_fails_no_call(bench):
     bench.prelude = "os.dup2(os.open('/dev/full', os.O_WRONLY), 1)"
     bench.start_kept(function("os.write(1, b'hi')"))
     assert (result(bench, 0), printed(bench)) == (2, [{"Stdout": "aGk=", "StdoutSize": 2}])
+
+
+def test_the_worker_holds_one_part_of_large_arguments_at_a_time_and_keeps_no_file(bench):
+    part = bytes(1 << 20)
+    data = pickle.dumps(((part * 64,), {}))
+    (bench.shared / "data").write_bytes(data)
+    bench.prelude = f"""
+import tracemalloc
+from orch_task import node_api
+def get(name):
+    with open({str(bench.shared / "data")!r}, "rb") as file:
+        return os.pread(file.fileno(), {len(part)}, int(name) * {len(part)})
+node_api.get = get
+tracemalloc.start()
+import atexit; atexit.register(lambda pid=os.getpid(): pid == os.getpid() and print(tracemalloc.get_traced_memory()[1]))
+"""
+    bench.start_kept(function("len(number)"))
+    assert result(bench, None, head=heads.stored(data, " ".join(map(str, range(65))))) == 64 * len(part)
+    bench.dismiss()
+    assert bench.finish() == 0 and int(bench.stdout) < 16 * len(part)
+    assert (bench.local / "lib/orch_calls/arguments").stat().st_size == 0

@@ -1,0 +1,63 @@
+"""The blobs of a call log.
+
+An entry of a kept worker's log is always small enough to be a part of its record, so a new leader replays the log from
+its own state. What may be large is a second blob, which is committed together with the entry:
+
+| Blob | Holds | Lasts |
+|---|---|---|
+| `ENTRY` | a call's key, claims, and which calls have succeeded or failed | as long as the job |
+| `ENTRY.arguments` | the arguments of the entry's submission | until the call has an outcome |
+| `ENTRY.report` | the whole entry, if its outcomes and its output are too large for `ENTRY` | as long as the job |
+
+No route takes a blob name with a dot, so only the leader reads and writes the second blobs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from msgspec.structs import replace
+
+from orch.core.run_data.chunks import INLINE_BYTES
+from orch.model.encoding.codec import pack
+from orch.model.runs.calls import LOG_PREFIX, LogEntry
+
+INLINE_CALL_BYTES: Final = 256
+"""An entry whose outcomes are no larger on average is a part of its record in the Raft log."""
+CLAIM_BYTES: Final = 5
+
+
+def arguments_name(entry_name: str) -> str:
+    return f"{entry_name}.arguments"
+
+
+def report_name(entry_name: str) -> str:
+    return f"{entry_name}.report"
+
+
+def newest_entry(names: Iterable[str]) -> str:
+    """The highest name of an entry among a job's blobs; empty without a log."""
+    return max((name for name in names if name.startswith(LOG_PREFIX) and "." not in name), default="")
+
+
+def inline_bytes(entry: LogEntry) -> int:
+    """The size up to which a blob of this entry is a part of its record."""
+    return INLINE_BYTES + INLINE_CALL_BYTES * len(entry.outcomes) + CLAIM_BYTES * len(entry.holding)
+
+
+def without_contents(entry: LogEntry) -> LogEntry:
+    """All that a replay needs of an entry."""
+    outcomes = tuple(replace(outcome, head=b"") for outcome in entry.outcomes)
+    submission = entry.submission and replace(entry.submission, arguments=b"")
+    return replace(entry, outcomes=outcomes, submission=submission, output=None)
+
+
+def split(name: str, entry: LogEntry) -> dict[str, bytes]:
+    """The blobs that store an entry of a kept worker's log, by name."""
+    if entry.submission is not None:
+        return {name: pack(without_contents(entry)), arguments_name(name): entry.submission.arguments}
+    whole = pack(entry)
+    if len(whole) <= inline_bytes(entry):
+        return {name: whole}
+    return {name: pack(without_contents(entry)), report_name(name): whole}

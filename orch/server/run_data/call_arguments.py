@@ -1,0 +1,74 @@
+"""The leader reads the arguments of a kept worker's open calls, and deletes those of its finished calls."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from typing import Final, final
+
+from orch.core.run_data.call_blobs import arguments_name
+from orch.core.run_data.rules import MAX_DELETIONS
+from orch.core.watchers.kept_calls import AcceptedCall
+from orch.model.encoding.codec import unpack
+from orch.model.errors import OrchError
+from orch.model.run_data.names import argument_part
+from orch.model.run_data.stored import DataRecord, DataSweep, Owner, RecordKey
+from orch.model.runs.calls import INLINE_ARGUMENT_BYTES, LogEntry
+from orch.server.consensus.replica import Replica
+from orch.server.run_data.store import RunDataStore
+
+BATCH_SECONDS: Final = 1.0
+"""How long small arguments wait for their deletion, so that a loop of calls shares one write."""
+
+
+@final
+class CallArguments:
+    """Of one job. `is_current` tells whether the log that has the outcomes is still that of the cluster's leader."""
+
+    def __init__(self, replica: Replica, store: RunDataStore, owner: Owner, is_current: Callable[[], bool]) -> None:
+        self._replica = replica
+        self._store = store
+        self._owner = owner
+        self._is_current = is_current
+        self._unneeded: list[RecordKey] = []
+        self._has_large = asyncio.Event()
+        self._deleting: asyncio.Task[None] | None = None
+
+    async def read(self, call: AcceptedCall) -> bytes:
+        """The head of an open call's arguments. Empty if they have no record. Raises: OrchError."""
+        arguments = await self._store.read(self._owner, arguments_name(call.entry))
+        if arguments is None and (data := await self._store.read(self._owner, call.entry)) is not None:
+            submission = unpack(data, LogEntry).submission  # an entry that is stored whole
+            arguments = submission.arguments if submission else None
+        return arguments or b""
+
+    def free(self, calls: Iterable[AcceptedCall]) -> None:
+        """Delete the arguments of calls whose outcomes are durable. A new leader deletes what this leader leaves."""
+        for record in itertools.chain.from_iterable(map(self._records_of, calls)):
+            self._unneeded.append(record.key)
+            if record.content.size > INLINE_ARGUMENT_BYTES:  # the next call may need the namespace's quota
+                self._has_large.set()
+        if self._unneeded and (self._deleting is None or self._deleting.done()):
+            self._deleting = self._store.spawn(self._delete())
+
+    def _records_of(self, call: AcceptedCall) -> Iterator[DataRecord]:
+        if (head := self._store.record(self._owner, arguments_name(call.entry))) is not None:
+            yield head
+        for number in itertools.count():
+            if (part := self._store.record(self._owner, argument_part(call.key, number))) is None:
+                return
+            yield part
+
+    async def _delete(self) -> None:
+        while self._unneeded:
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self._has_large.wait(), BATCH_SECONDS)
+            self._has_large.clear()
+            if not self._is_current():
+                return
+            batch = tuple(self._unneeded[:MAX_DELETIONS])
+            with suppress(OrchError):  # the next turn tries again
+                await self._replica.propose(DataSweep(decided_index=self._replica.store.index, records=batch))
+                del self._unneeded[: len(batch)]
