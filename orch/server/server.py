@@ -408,6 +408,7 @@ class Server:
                 launcher=self.fleet,
                 facts_of=self.facts_of,
                 guard=self.run_data.changing,
+                before_ends=self.call_logs.replace_workers,
             )
             for command in tuple(
                 bootstrap(self.state(), now=self.clock.now(), ids=self.ids, release=self.replica.release)

@@ -9,6 +9,7 @@ import pytest
 
 import orch
 from orch.model.errors import BadRequest, Forbidden, Timeout
+from orch.model.values import SECOND
 from tests.support.projects import cli, write
 from tests.support.wait import wait_until
 
@@ -176,3 +177,53 @@ def test_only_the_submitter_adds_calls(running, kept):
         other.put("/v1/calls/submit", {"Key": "k", "Arguments": "YQ=="}, job=call.id)
     with pytest.raises(Forbidden):
         other.put("/v1/blob/private-arguments-1", b"a", job=call.id)
+
+
+def values_of(calls):
+    """An error is its last line."""
+    results = [call.results(TIMEOUT, return_errors=True)[0] for call in calls]
+    return [str(value).splitlines()[-1] if isinstance(value, orch.RemoteError) else value for value in results]
+
+
+def test_only_the_call_during_which_its_workers_are_killed_fails(running, kept):
+    def work(value):
+        print("start of", value, "in", os.environ["NOMAD_ALLOC_ID"])
+        time.sleep(600 if value is None else 0)
+        return value
+
+    submit = kept(work)
+    calls = [submit(value) for value in (1, None, 2)]
+    killed = set()
+    for _ in range(2):  # the call starts again, because it was not the first call of its first worker
+        (worker,) = wait_until(lambda: {line.split()[-1] for line in calls[1].logs()} - killed)
+        running.cluster.client.put(f"/v1/client/allocation/{worker}/signal", {"Signal": "SIGKILL"})
+        killed.add(worker)
+    first, error, last = values_of(calls)
+    assert (first, last) == (1, 2) and f"allocation {worker[:8]}, has ended" in error
+
+
+def test_each_call_has_the_whole_time_limit_and_no_worker_has_more(running, kept):
+    submit = kept(lambda seconds: time.sleep(seconds) or seconds, time_limit="6s")
+    calls = [submit(seconds) for seconds in (1, 600, 2, 2, 2, 2)]
+    assert values_of(calls) == [1, "the call was stopped at its time limit of 6s", 2, 2, 2, 2]
+    job = running.cluster.client.get(f"/v1/job/{calls[0].id}").data
+    assert job["TaskGroups"][0]["MaxRunDuration"] == 6 * SECOND
+
+
+def test_a_replacement_waits_behind_a_job_that_has_waited_for_the_capacity(running, kept):
+    def work(value):
+        time.sleep(600 if value is None else 0)
+        return time.time()
+
+    submit = kept(work, cpu=15000, time_limit="5s")
+    calls = [submit(None), submit(1)]
+    calls[0].wait("running", TIMEOUT)
+    other = orch.function(work, cluster=running.cluster, cpu=15000, memory="200MiB").submit(1)
+    assert other.result(TIMEOUT) < calls[1].result(TIMEOUT)
+
+
+def test_workers_that_finish_no_call_are_replaced_only_twice(kept):
+    call = kept(abs, setup=lambda: os._exit(3))()
+    with pytest.raises(orch.RemoteError, match="did not finish"):
+        call.result(TIMEOUT)
+    assert len(call.allocations()) == 3

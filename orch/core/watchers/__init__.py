@@ -30,6 +30,7 @@ leader that is still to be applied would be decided a second time.
 - `retention.py`: the terminal records that schedulers still need
 - `calls.py`: which worker of a `map` makes which call; claims and outcomes are logged as run data
 - `kept_calls.py`: when the job of a function with `keep_warm` takes another call, and how long its worker stays
+- `kept_replacement.py`: whether a kept worker that has ended is replaced, and which call fails with it
 - `decisions.py`: the lines of the decision log, derived from the rows that each committed command changed
 - `volume_claims.py`, `volumes.py`: granting and releasing CSI volume claims
 """

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from msgspec.structs import replace
 
 from orch.core.state.snapshot import Snapshot
+from orch.core.watchers.kept_replacement import is_to_be_replaced
 from orch.core.watchers.rollout import has_attempt_left
 from orch.core.watchers.system_retries import retry_time
 from orch.model.allocs.alloc import (
@@ -140,6 +141,8 @@ def _evaluation(
         if stored.client_status in (COMPLETE, FAILED):  # a repeated report; an evaluation would revive a dead job
             return
         trigger = words.ALLOC_FAILURE if update.client_status == FAILED else words.QUEUED_ALLOCS
+    elif is_to_be_replaced(stored) and not stored.is_terminal:
+        trigger = words.ALLOC_FAILURE
     elif update.client_status == FAILED and not stored.followup_eval_id:
         group = (snapshot.job_of(stored) or job).group(stored.task_group)
         if group is not None and has_attempt_left(

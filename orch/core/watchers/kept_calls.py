@@ -10,6 +10,7 @@ closes at 111 s, or at any earlier moment at which a waiting job would fit witho
 
 A worker *retires* after half of its time limit, and when its node drains: its job takes no further call, and the worker
 leaves once it is idle. Otherwise the limit or the drain's deadline would end whichever short call of a loop runs then.
+After half of its time limit, the worker also leaves the open calls to a replacement (`kept_replacement.py`).
 """
 
 from __future__ import annotations
@@ -41,13 +42,20 @@ def seconds_to_retirement(state: Snapshot, workers: Iterable[Allocation], *, now
     for worker in workers:
         if worker.is_terminal:
             continue
-        node, job = state.node(worker.node_id), state.job_of(worker)
+        node = state.node(worker.node_id)
         if node is not None and node.drain_strategy is not None:
             return 0.0
-        group = job.group(worker.task_group) if job is not None else None
-        if group is not None and group.max_run_duration:
-            seconds = min(seconds, (worker.create_time + group.max_run_duration // 2 - now) / SECOND)
-    return max(seconds, 0.0)
+        seconds = min(seconds, seconds_to_half_limit(state, worker, now=now))
+    return seconds
+
+
+def seconds_to_half_limit(state: Snapshot, worker: Allocation, *, now: int) -> float:
+    """The time until the worker has used half of its time limit; 0 if it has, and infinite without a limit."""
+    job = state.job_of(worker)
+    group = job.group(worker.task_group) if job is not None else None
+    if group is None or not group.max_run_duration:
+        return math.inf
+    return max((worker.create_time + group.max_run_duration // 2 - now) / SECOND, 0.0)
 
 
 class AcceptedCall(NamedTuple):
@@ -68,7 +76,9 @@ class KeptCalls:
         """By position."""
         self.reports: dict[int, str] = {}
         """For each finished call, the name of the entry with its newest outcome."""
-        self._queue = queue
+        self.first_calls: dict[str, int] = {}
+        """For each worker, the first call that it has claimed."""
+        self.queue = queue
         self._keep_seconds = keep_seconds
         self._active_at = now
         """A new leader starts the time again, because entries have no clock."""
@@ -78,20 +88,31 @@ class KeptCalls:
         if entry.submission is not None:
             self.calls_by_key[entry.submission.key] = len(self.submissions)
             self.submissions.append(AcceptedCall(name, entry.submission.key))
+        if entry.holding:
+            self.first_calls.setdefault(entry.worker, entry.holding[0])
         for outcome in entry.outcomes:
             self.reports[outcome.call] = name
             self._active_at = now
         self.is_closed = self.is_closed or entry.closes
 
+    def has_finished_call(self, worker: str) -> bool:
+        """Whether the worker's first call has an outcome."""
+        return worker in self.first_calls and not self.queue.is_open(self.first_calls[worker])
+
     def finished(self, calls: Iterable[int]) -> list[AcceptedCall]:
         """Those of these calls that have an outcome, and so no longer need their arguments."""
-        queue = self._queue
+        queue = self.queue
         return [self.submissions[call] for call in calls if 0 <= call < queue.total and not queue.is_open(call)]
+
+    @property
+    def expects_calls(self) -> bool:
+        """Whether the job needs a worker: calls are open, or the first call is on its way."""
+        return bool(self.queue.open_calls) or not (self.queue.total or self.is_closed)
 
     @property
     def is_idle(self) -> bool:
         """Whether the worker only waits for a further call."""
-        return not self.is_closed and not self._queue.open_calls
+        return not self.is_closed and not self.queue.open_calls
 
     def decide_submission(
         self, submission: Submission, job: Job, waiting_worker: str, *, is_retired: bool = False
@@ -100,7 +121,7 @@ class KeptCalls:
 
         The same entry gives the call to a live worker that waits for one, which saves the write of a claim.
         """
-        queue = self._queue
+        queue = self.queue
         # A job that fails before its first call takes that call, so that the caller learns the reason from the result.
         has_ended = job.stop or ((job.status == DEAD or is_retired) and queue.total > 0)
         if self.is_closed or has_ended or queue.total >= MAX_CALLS:
@@ -111,7 +132,7 @@ class KeptCalls:
 
     def seconds_left(self, now: float, *, is_wanted: bool, retires_in: float = math.inf) -> float:
         """How much longer an idle worker stays. `is_wanted`: a waiting job needs what the worker holds."""
-        if not self._queue.total:
+        if not self.queue.total:
             return max(self._active_at + FIRST_CALL_SECONDS - now, 0.0)
         if is_wanted:
             return 0.0

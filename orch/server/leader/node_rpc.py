@@ -7,7 +7,7 @@ an allocation, not when the node's own update does. A replacement is withheld un
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Final, Protocol
 
 from msgspec.structs import replace
@@ -46,6 +46,9 @@ MAX_GONE: Final = 4096
 """How many deleted allocations are tracked per node; beyond that the node gets a full list."""
 PURGE_POLL_MS: Final = 250
 """The longest poll of a node with purged allocations: its next poll tells whether they have stopped."""
+
+BeforeEnds = Callable[[str, Sequence[Allocation]], Awaitable[None]]
+"""Gets a node's ID and its updates before they are stored, and may mark the allocations that end for replacement."""
 
 
 class Listener(Protocol):
@@ -99,6 +102,7 @@ class NodeRPC:
         clock: Clock,
         ids: Ids,
         refusals: PlanRejections,
+        before_ends: BeforeEnds,
         leader_epoch: str = "",
     ) -> None:
         self._replica = replica
@@ -106,6 +110,7 @@ class NodeRPC:
         self._clock = clock
         self._ids = ids
         self._rejections = refusals
+        self._before_ends = before_ends
         self._epochs: dict[str, int] = {}
         self._leader_epoch = leader_epoch or ids()
         self._order = WriteOrder(self._leader_epoch)
@@ -241,6 +246,7 @@ class NodeRPC:
     async def report(self, request: ReportAllocs) -> NodeResponse:
         """Write a node's allocation and service updates."""
         self.check(request.node_id, request.secret_id, request.epoch)
+        await self._before_ends(request.node_id, request.allocs)  # no wait may separate the admission from the write
         if not self._order.admit(request.node_id, request.epoch, request.stamp):
             return self._order.rejection
         snapshot, now = self._replica.store.snapshot(), self._clock.now()

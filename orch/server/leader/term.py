@@ -13,7 +13,7 @@ from orch.server.leader.cache_rpc import CacheRPC
 from orch.server.leader.fake_node_rpc import FakeNodeRPC
 from orch.server.leader.leader import Leader
 from orch.server.leader.membership import Guard, Membership, ServerLauncher
-from orch.server.leader.node_rpc import NodeRPC
+from orch.server.leader.node_rpc import BeforeEnds, NodeRPC
 
 
 @final
@@ -30,11 +30,18 @@ class Term:
         launcher: ServerLauncher | None,
         facts_of: Callable[[int], Awaitable[ServerFacts]],
         guard: Guard,
+        before_ends: BeforeEnds,
     ) -> None:
         clock, ids = sources.clock, sources.ids
         self.leader = leader = Leader(replica, peers, clock=clock, ids=ids, rng=sources.rng, options=settings)
         self.nodes = NodeRPC(
-            replica, leader.heartbeats, clock=clock, ids=ids, refusals=leader.refusals, leader_epoch=leader.epoch
+            replica,
+            leader.heartbeats,
+            clock=clock,
+            ids=ids,
+            refusals=leader.refusals,
+            before_ends=before_ends,
+            leader_epoch=leader.epoch,
         )
         self.caches = CacheRPC(replica, self.nodes, clock)
         self.fake_nodes = FakeNodeRPC(self.nodes, epoch=leader.epoch)

@@ -11,8 +11,9 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import logging
 import time
-from collections.abc import AsyncIterator, Callable, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final, final
@@ -27,10 +28,11 @@ from orch.core.operations.replies import evaluation_of
 from orch.core.run_data import call_blobs
 from orch.core.state.run_data import stored
 from orch.core.state.workloads.job_history import collected_job
+from orch.core.watchers import kept_replacement
 from orch.core.watchers.calls import CallQueue, Standing, standing
-from orch.core.watchers.kept_calls import KeptCalls, failure, seconds_to_retirement
+from orch.core.watchers.kept_calls import KeptCalls, failure, seconds_to_half_limit, seconds_to_retirement
 from orch.formats.run_data.whole_entries import needs_whole_entries
-from orch.model.allocs.alloc import DesiredTransition
+from orch.model.allocs.alloc import Allocation, DesiredTransition
 from orch.model.allocs.termination import Reason
 from orch.model.command import AllocUpdateDesiredTransition
 from orch.model.encoding.codec import pack, unpack
@@ -62,10 +64,14 @@ from orch.server.run_data.store import RunDataStore
 from orch.server.run_data.worker_counts import WorkerCount
 from orch.server.run_data.yielding_workers import YieldingWorkers
 
+_logger: Final = logging.getLogger("orch.rundata")
+
 CALL_SECONDS: Final = 45.0
 MAX_WAIT_SECONDS: Final = 10.0
 """The longest time for which the leader holds a request, well below `CALL_SECONDS`."""
 PAGE_BYTES: Final = 4 << 20
+SETTLE_SECONDS: Final = 3.0
+"""How long a node's report waits for the call log of a kept worker that has ended."""
 LOAD_AT_ONCE: Final = 50
 IDLE_SECONDS: Final = 600.0
 """How long the leader keeps an unused log in memory."""
@@ -210,6 +216,9 @@ class CallLogs:
     async def _exchange(self, log: _Log, job: Job, exchange: Exchange) -> Grant:
         async with log.lock:
             finished = tuple(call for call in exchange.holding if not log.queue.is_open(call))
+            is_leaving = self._leaves_open_calls(log, exchange)
+            if is_leaving:
+                exchange = replace(exchange, want=0)
             if not exchange.only_asks:
                 await self._give_way(log, job, exchange)
                 workers = self._replica.store.snapshot().live_alloc_count(job.namespace, job.id)  # others may never fit
@@ -220,7 +229,52 @@ class CallLogs:
                     await self._record_dismissal(log, job, exchange)
             if log.kept is None:
                 return replace(self._grant(log, job, exchange), finished=finished)
+            if is_leaving:
+                return Grant(finished=finished)
             return replace(await self._kept_grant(log, log.kept, exchange), finished=finished)
+
+    def _leaves_open_calls(self, log: _Log, exchange: Exchange) -> bool:
+        """Whether a kept worker that wants a call should exit instead, because its time limit is near."""
+        if log.kept is None or not exchange.want:
+            return False
+        reported = sum(log.queue.is_open(outcome.call) for outcome in exchange.outcomes)
+        if log.queue.open_calls <= reported or not (reported or log.kept.calls.has_finished_call(exchange.worker)):
+            return False
+        state = self._replica.store.snapshot()
+        worker = state.alloc(exchange.worker)
+        return worker is not None and not seconds_to_half_limit(state, worker, now=self._now())
+
+    async def replace_workers(self, node_id: str, updates: Sequence[Allocation]) -> None:
+        """Before a node's report is stored: mark the kept workers that it ends, if their open calls need another."""
+        for ended in tuple(kept_replacement.ending_workers(self._replica.store.snapshot(), node_id, updates)):
+            if await self._needs_replacement(ended):
+                await self._replica.propose(AllocUpdateDesiredTransition(allocs={ended.id: kept_replacement.REPLACE}))
+
+    async def _needs_replacement(self, ended: Allocation) -> bool:
+        """A log that cannot be read or written must not hold up the node's reports, and may have open calls."""
+        key = ended.namespace, ended.job_id
+        workers = self._replica.store.snapshot().allocs_by_job(*key, any_create_index=False)
+        is_needed = kept_replacement.may_replace(ended, workers, has_finished_call=lambda _: False)
+        try:
+            async with asyncio.timeout(SETTLE_SECONDS):
+                log, job = await self._open(key)
+                if log.kept is None:
+                    return False
+                calls = log.kept.calls
+                is_needed = kept_replacement.may_replace(ended, workers, calls.has_finished_call)
+                async with log.lock:
+                    if (entry := kept_replacement.last_entry(calls, job, ended)) is not None:
+                        await self._append(log, replace(log.kept.with_live_output(entry), previous=log.head))
+                    may_replace = kept_replacement.may_replace(ended, workers, calls.has_finished_call)
+                    is_needed = may_replace and calls.expects_calls
+                    is_last = all(worker.is_terminal for worker in workers if worker.id != ended.id)
+                    if is_last and log.queue.total and not (is_needed or calls.is_closed):
+                        await self._append(log, LogEntry(previous=log.head, round=log.queue.round, closes=True))
+        except NoLeader:
+            raise
+        except (OrchError, TimeoutError) as error:
+            _logger.warning("the call log of job %r misses the end of a worker: %r", ended.job_id, error)
+        return is_needed
 
     async def _kept_grant(self, log: _Log, kept: IdleWorker, exchange: Exchange) -> Grant:
         """The response to a kept worker, after closing the log if the worker's time is over.

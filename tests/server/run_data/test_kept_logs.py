@@ -10,6 +10,7 @@ from msgspec.structs import replace
 import orch
 from orch.common.protocols.messages import CallRequest
 from orch.core.state.snapshot import Snapshot
+from orch.core.watchers.kept_replacement import is_to_be_replaced
 from orch.model.allocs.alloc import Allocation
 from orch.model.command import ApplyPlanResults
 from orch.model.errors import BadRequest, DiskFull, Forbidden, NoLeader, OrchError, Timeout
@@ -81,6 +82,13 @@ class Kept:
             create_time=server.clock.now() - age,
         )
         self.world.do(server.replica.propose(ApplyPlanResults(allocs_updated=(worker,))))
+
+    def end(self, status):
+        """Whether the leader has the worker replaced, when its node reports this status."""
+        server = self.world.parts.server
+        worker = server.state().alloc("w")
+        self.world.do(self.logs.replace_workers(worker.node_id, [replace(worker, client_status=status)]))
+        return is_to_be_replaced(server.state().alloc("w"))
 
     def entries(self):
         state = self.world.parts.server.state()
@@ -358,3 +366,34 @@ def test_a_call_shows_a_full_disk_and_a_deposed_leader_acknowledges_no_submissio
     monkeypatch.setattr(contents, "write", write_in_the_next_term)
     with pytest.raises(NoLeader):
         kept.submit("b")
+
+
+@pytest.mark.parametrize(("age", "next_calls"), [(29 * MINUTE, (1,)), (31 * MINUTE, ())])
+def test_a_worker_leaves_the_open_calls_to_a_replacement_after_half_of_its_time_limit(single, age, next_calls):
+    kept = Kept(single)
+    kept.submit("a")
+    kept.submit("b")
+    kept.place(age, time_limit=HOUR)
+    assert kept.exchange().result().calls == (0,)
+    grant = kept.exchange(0, wait=10).result(8)
+    assert (grant.calls, grant.should_wait, kept.serve(counts_only=True).succeeded) == (next_calls, False, 1)
+    assert kept.end("complete")
+
+
+@pytest.mark.parametrize("keys", ["a", "ab"])
+def test_a_failed_worker_is_replaced_only_for_open_calls_and_otherwise_the_log_closes(single, keys):
+    kept = Kept(single)
+    kept.place()
+    for key in keys:
+        kept.submit(key)
+    kept.exchange().result()
+    assert kept.end("failed") == (keys == "ab")
+    assert kept.serve(call=0).outcomes[0].is_error
+    assert kept.submit("later") == ((2,) if keys == "ab" else ())
+
+
+def test_a_log_that_cannot_be_read_holds_up_no_report(single, monkeypatch):
+    kept = Kept(single)
+    kept.place()
+    monkeypatch.setattr(CallLogs, "_load", raising(DiskFull("no room")))
+    assert kept.end("failed")
