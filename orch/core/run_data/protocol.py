@@ -88,6 +88,8 @@ class Describe(Record):
     """Selects the upload of a service."""
     with_incomplete: bool = False
     """Also ask for the generations that lack some ranks."""
+    call_key: str = ""
+    """Selects the uploaded arguments of a kept worker's call."""
 
 
 class JobData(Record):

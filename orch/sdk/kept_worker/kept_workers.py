@@ -10,7 +10,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
-from orch.model.errors import Forbidden, NotFound, Unavailable
+from orch.model.errors import Forbidden, NotFound, OrchError, Unavailable, UserError
 from orch.model.run_data.names import PART_BYTES, argument_part
 from orch.model.runs.calls import INLINE_ARGUMENT_BYTES
 from orch.sdk.client import api
@@ -68,10 +68,28 @@ def _remember(fingerprint: str, job: JobHandle, *, is_unchanged: bool) -> None:
 def _add_call(job: JobHandle, arguments: bytes) -> int | None:
     """The call's position in the job; None if the job takes no more calls."""
     key = secrets.token_hex(16)
+    if len(arguments) <= INLINE_ARGUMENT_BYTES:
+        return _send(job, key, heads.inline(arguments))
     try:
-        head = heads.inline(arguments) if len(arguments) <= INLINE_ARGUMENT_BYTES else _store(job, key, arguments)
+        head = _store(job, key, arguments)
     except NotFound:  # the job was garbage-collected
         return None
+    except (UserError, KeyboardInterrupt):
+        _discard(job, key)
+        raise
+    position = _send(job, key, head)
+    if position is None:
+        _discard(job, key)
+    return position
+
+
+def _discard(job: JobHandle, key: str) -> None:
+    """Delete the arguments of a call that the job has not accepted, since other calls may need their space."""
+    with suppress(OrchError):  # they end with the job
+        api.delete_blobs(job=job.id, namespace=job.namespace, call_key=key).send(job.client)
+
+
+def _send(job: JobHandle, key: str, head: bytes) -> int | None:
     submission = {"Key": key, "Arguments": base64.b64encode(head).decode()}
     request = functools.partial(job.client.put, "/v1/calls/submit", submission, job=job.id, namespace=job.namespace)
     position: int | None = patiently(request).data["Call"]

@@ -10,10 +10,10 @@ from typing import Final, final
 
 from orch.core.run_data.call_blobs import arguments_name
 from orch.core.run_data.rules import MAX_DELETIONS
+from orch.core.state.run_data import stored
 from orch.core.watchers.kept_calls import AcceptedCall
 from orch.model.encoding.codec import unpack
 from orch.model.errors import OrchError
-from orch.model.run_data.names import argument_part
 from orch.model.run_data.stored import DataRecord, DataSweep, Owner, RecordKey
 from orch.model.runs.calls import INLINE_ARGUMENT_BYTES, LogEntry
 from orch.server.consensus.replica import Replica
@@ -56,10 +56,7 @@ class CallArguments:
     def _records_of(self, call: AcceptedCall) -> Iterator[DataRecord]:
         if (head := self._store.record(self._owner, arguments_name(call.entry))) is not None:
             yield head
-        for number in itertools.count():
-            if (part := self._store.record(self._owner, argument_part(call.key, number))) is None:
-                return
-            yield part
+        yield from stored.argument_parts(self._replica.store.snapshot(), self._owner, call.key)
 
     async def _delete(self) -> None:
         while self._unneeded:

@@ -37,6 +37,7 @@ from orch.model.run_data.stored import (
     DataCommit,
     DataRecord,
     DataSweep,
+    Owner,
     namespace_of,
     release_in,
 )
@@ -321,11 +322,19 @@ class Commits:
         await self._host.read_barrier()
         state = self._host.state()
         stored.space_of(state, request.job[0])
+        if request.call_key:
+            return await self._discard_arguments(stored.owner_of(state, request.job), request.call_key)
         if request.release in named_releases(state, request.job) or (not request.release and state.job(*request.job)):
             raise Conflict(
                 f"job {request.job[1]!r} is registered and needs its blobs: `orch job stop -purge` deletes both"
             )
         waiting = state.data_records((*request.job, 0))
         if keys := tuple(record.key for record in waiting if release_in(record.name) == request.release):
+            await self._host.propose(DataSweep(decided_index=state.index, records=keys))
+        return Done()
+
+    async def _discard_arguments(self, owner: Owner, call_key: str) -> Done:
+        state = self._host.state()
+        if keys := tuple(record.key for record in stored.argument_parts(state, owner, call_key)):
             await self._host.propose(DataSweep(decided_index=state.index, records=keys))
         return Done()

@@ -140,3 +140,17 @@ def test_no_route_reads_the_arguments(single):
     (record,) = records(single, "arguments")
     with pytest.raises(BadRequest, match="not a blob name"):
         single.client.get(f"/v1/blob/{record.name}", job="kept")
+
+
+def test_arguments_beyond_the_namespaces_limit_leave_their_space_to_other_calls(single):
+    job = JobHandle(kept(single).client, "kept", "default")
+    single.client.put("/v1/namespace/default", {"Name": "default", "Policy": {"MaxStoredBytes": 9 << 20}})
+    with pytest.raises(BadRequest, match="max_stored_bytes"):
+        kept_workers._add_call(job, os.urandom(12 << 20))
+    assert kept_workers._add_call(job, os.urandom(5 << 20)) == 0
+
+
+def test_a_job_that_takes_no_more_calls_keeps_no_arguments_of_a_rejected_call(single):
+    job = JobHandle(kept(single).client, "kept", "default")
+    job.stop()
+    assert (kept_workers._add_call(job, bytes(100_000)), records(single, "arguments")) == (None, [])

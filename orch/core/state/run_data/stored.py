@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import itertools
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -12,7 +13,7 @@ from orch.core.state.snapshot import Snapshot
 from orch.model.errors import NotFound
 from orch.model.jobs.job import DEAD, Job
 from orch.model.run_data.generations import Room, by_preference, by_slot, kept
-from orch.model.run_data.names import release_of
+from orch.model.run_data.names import argument_part, release_of
 from orch.model.run_data.segments import LAYOUTS, SEGMENTS, Segment
 from orch.model.run_data.spans import masks_in
 from orch.model.run_data.stored import (
@@ -231,3 +232,11 @@ def size_in(rows: Mapping[ChunkKey, Chunk], folded: Mapping[int, Segment], job_r
         if segment is not None:
             size += segment.size_of(mask)
     return size
+
+
+def argument_parts(view: Snapshot, owner: Owner, call_key: str) -> Iterator[DataRecord]:
+    """The blobs that a caller has uploaded for one call of a kept worker."""
+    for number in itertools.count():
+        if (part := records(view).get((*owner, argument_part(call_key, number)))) is None:
+            return
+        yield part

@@ -14,8 +14,10 @@ def put_blob(name: str, body: object, /, *, job: str | None = None, **options: U
     return Request("PUT", at("blob", name), {"job": job, **options}, body=body)
 
 
-def delete_blobs(*, job: str | None = None, release: str | None = None, **options: Unpack[Options]) -> Request[None]:
-    return Request("DELETE", "/v1/blobs", {"job": job, "release": release, **options})
+def delete_blobs(
+    *, job: str | None = None, release: str | None = None, call_key: str | None = None, **options: Unpack[Options]
+) -> Request[None]:
+    return Request("DELETE", "/v1/blobs", {"job": job, "release": release, "call_key": call_key, **options})
 
 
 def get_data(*, job: str | None = None, **options: Unpack[Options]) -> Request[list[responses.DataInfo]]:

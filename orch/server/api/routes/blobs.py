@@ -135,15 +135,19 @@ async def list_blobs(server: Server, query: Query) -> list[str]:
     methods=("DELETE",),
     needs=DELETE_BLOBS,
     gives=None,
-    params={**JOB, "release": str},
+    params={**JOB, "release": str, "call_key": str},
     work=WorkClass.WAITING,
 )
 async def discard_blobs(server: Server, query: Query) -> None:
     """Delete what was uploaded for a job that is not registered. Such blobs otherwise expire after an hour.
 
-    With `release`, delete only the upload and the secrets of that release, which no version of the job may name.
+    With `release`, delete only the upload and the secrets of that release, which no version of the job may name. With
+    `call_key`, delete only the arguments of a call that a kept worker's job has not accepted.
     """
-    await server.run_data.ask(protocol.DISCARD, protocol.Describe(job=job_of(query), release=query.text("release")))
+    if query.text("call_key"):
+        await _demand_submitter(server, query)
+    request = protocol.Describe(job=job_of(query), release=query.text("release"), call_key=query.text("call_key"))
+    await server.run_data.ask(protocol.DISCARD, request)
 
 
 @call("/v1/calls", needs=OWN_JOB, is_json=False, work=WorkClass.WAITING)
