@@ -210,15 +210,19 @@ def test_each_call_has_the_whole_time_limit_and_no_worker_has_more(running, kept
     assert job["TaskGroups"][0]["MaxRunDuration"] == 6 * SECOND
 
 
-def test_a_replacement_waits_behind_a_job_that_has_waited_for_the_capacity(running, kept):
-    def work(value):
-        time.sleep(600 if value is None else 0)
+@pytest.mark.parametrize("seconds", [3, 600], ids=["after half of the limit", "at the limit"])
+def test_a_replacement_waits_behind_a_job_that_has_waited_for_the_capacity(running, kept, seconds):
+    def work(seconds):
+        time.sleep(seconds)
         return time.time()
 
-    submit = kept(work, cpu=15000, time_limit="5s")
-    calls = [submit(None), submit(1)]
+    blocker = orch.function(work, cluster=running.cluster, cpu=15000, memory="200MiB").submit(600)
+    blocker.wait("running", TIMEOUT)
+    submit = kept(work, cpu=15000, time_limit="6s")
+    calls = [submit(seconds), submit(0)]
+    blocker.stop()
     calls[0].wait("running", TIMEOUT)
-    other = orch.function(work, cluster=running.cluster, cpu=15000, memory="200MiB").submit(1)
+    other = orch.function(work, cluster=running.cluster, cpu=15000, memory="200MiB").submit(0)
     assert other.result(TIMEOUT) < calls[1].result(TIMEOUT)
 
 

@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from msgspec.structs import replace
 
 from orch.core.state.snapshot import Snapshot
-from orch.core.watchers.kept_replacement import is_to_be_replaced
 from orch.core.watchers.rollout import has_attempt_left
 from orch.core.watchers.system_retries import retry_time
 from orch.model.allocs.alloc import (
@@ -27,6 +26,7 @@ from orch.model.errors import Conflict, NotFound
 from orch.model.jobs.holds import array_limit
 from orch.model.jobs.job import SERVICE, SYSTEM, Job
 from orch.model.nodes.node import DISCONNECTED, DOWN
+from orch.model.runs.arrays import is_to_be_replaced
 from orch.model.scheduling import evaluation as words
 from orch.model.scheduling.evaluation import Evaluation
 

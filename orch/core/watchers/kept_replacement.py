@@ -24,22 +24,16 @@ from msgspec.structs import replace
 
 from orch.core.state.snapshot import Snapshot
 from orch.core.watchers.kept_calls import KeptCalls, failure
-from orch.model.allocs.alloc import FAILED, Allocation, DesiredTransition
+from orch.model.allocs.alloc import FAILED, Allocation
 from orch.model.allocs.exit_rules import rule_of
 from orch.model.allocs.termination import LIMITS, Reason, termination_of
 from orch.model.jobs.job import Job
+from orch.model.runs.arrays import is_to_be_replaced
 from orch.model.runs.calls import LogEntry
 from orch.model.runs.kinds import keeps_worker
 from orch.model.spec.files.durations import format_duration
 
 MAX_FRUITLESS_WORKERS: Final = 3
-REPLACE: Final = DesiredTransition(reschedule=True, force_reschedule=True)
-"""Has the reconciler replace a batch allocation once it is terminal, even if it has not failed."""
-
-
-def is_to_be_replaced(worker: Allocation) -> bool:
-    """Whether the worker has the mark `REPLACE`."""
-    return bool(worker.desired_transition.reschedule and worker.desired_transition.force_reschedule)
 
 
 def ending_workers(state: Snapshot, node_id: str, updates: Iterable[Allocation]) -> Iterator[Allocation]:

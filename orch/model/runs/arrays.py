@@ -2,9 +2,19 @@
 
 from __future__ import annotations
 
-from orch.model.allocs.alloc import Allocation
+from typing import Final
+
+from orch.model.allocs.alloc import Allocation, DesiredTransition
 from orch.model.allocs.termination import Reason
 from orch.model.runs.calls import LOG_PREFIX, VALUES_PREFIX
+
+REPLACE: Final = DesiredTransition(reschedule=True, force_reschedule=True)
+"""Has the reconciler replace a worker once it is terminal, even if it has not failed."""
+
+
+def is_to_be_replaced(worker: Allocation) -> bool:
+    """Whether the worker has the mark `REPLACE`, because it has left open calls."""
+    return bool(worker.desired_transition.reschedule and worker.desired_transition.force_reschedule)
 
 
 def gives_way(alloc: Allocation) -> bool:

@@ -41,6 +41,7 @@ from orch.model.jobs.job import Job
 from orch.model.jobs.run import KeptWorkerRun
 from orch.model.method import Method, R
 from orch.model.run_data.stored import JobKey, Owner
+from orch.model.runs.arrays import REPLACE
 from orch.model.runs.calls import (
     MAX_ITEMS,
     Exchange,
@@ -248,7 +249,7 @@ class CallLogs:
         """Before a node's report is stored: mark the kept workers that it ends, if their open calls need another."""
         for ended in tuple(kept_replacement.ending_workers(self._replica.store.snapshot(), node_id, updates)):
             if await self._needs_replacement(ended):
-                await self._replica.propose(AllocUpdateDesiredTransition(allocs={ended.id: kept_replacement.REPLACE}))
+                await self._replica.propose(AllocUpdateDesiredTransition(allocs={ended.id: REPLACE}))
 
     async def _needs_replacement(self, ended: Allocation) -> bool:
         """A log that cannot be read or written must not hold up the node's reports, and may have open calls."""

@@ -7,12 +7,13 @@ from msgspec.structs import replace
 
 from orch.core.watchers.calls import CallQueue
 from orch.core.watchers.kept_calls import KeptCalls
-from orch.core.watchers.kept_replacement import REPLACE, ending_workers, last_entry, may_replace
+from orch.core.watchers.kept_replacement import ending_workers, last_entry, may_replace
 from orch.model.allocs.alloc import Allocation, DesiredTransition, TaskEvent, TaskState
 from orch.model.allocs.exit_rules import REQUEUE
 from orch.model.allocs.termination import OUT_OF_TIME
 from orch.model.jobs.job import Job, JobOptions, TaskGroup
 from orch.model.jobs.run import KeptWorkerRun, Run
+from orch.model.runs.arrays import REPLACE
 from orch.model.runs.calls import LogEntry, Outcome, Submission
 from orch.model.values import SECOND
 

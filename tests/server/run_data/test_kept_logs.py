@@ -10,10 +10,11 @@ from msgspec.structs import replace
 import orch
 from orch.common.protocols.messages import CallRequest
 from orch.core.state.snapshot import Snapshot
-from orch.core.watchers.kept_replacement import is_to_be_replaced
+from orch.core.state.workloads.outcome import job_outcome
 from orch.model.allocs.alloc import Allocation
-from orch.model.command import ApplyPlanResults
+from orch.model.command import AllocClientUpdate, ApplyPlanResults
 from orch.model.errors import BadRequest, DiskFull, Forbidden, NoLeader, OrchError, Timeout
+from orch.model.runs.arrays import is_to_be_replaced
 from orch.model.runs.calls import Exchange, LogEntry, Outcome, PrintedOutput, Submission
 from orch.model.runs.listing import ListedJob
 from orch.model.runs.run_json import in_next_round
@@ -378,6 +379,18 @@ def test_a_worker_leaves_the_open_calls_to_a_replacement_after_half_of_its_time_
     grant = kept.exchange(0, wait=10).result(8)
     assert (grant.calls, grant.should_wait, kept.serve(counts_only=True).succeeded) == (next_calls, False, 1)
     assert kept.end("complete")
+
+
+def test_a_job_has_not_succeeded_by_a_worker_that_has_left_open_calls(single):
+    kept = Kept(single)
+    kept.place()
+    kept.submit("a")
+    assert kept.end("complete")
+    server = single.parts.server
+    exited = replace(server.state().alloc("w"), client_status="complete")
+    single.do(server.replica.propose(AllocClientUpdate(alloc=(exited,))))
+    single.client.delete("/v1/job/kept")
+    assert job_outcome(server.state(), server.state().job(*JOB)).status == "stopped"
 
 
 @pytest.mark.parametrize("keys", ["a", "ab"])

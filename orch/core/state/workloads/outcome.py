@@ -13,6 +13,7 @@ from orch.model.allocs.termination import Reason, Termination, reason_of, termin
 from orch.model.jobs.job import BATCH, DEAD, SYSBATCH, SYSTEM, Job
 from orch.model.jobs.releases import count_of
 from orch.model.record import Record
+from orch.model.runs.arrays import is_to_be_replaced
 from orch.model.runs.kinds import has_items
 
 UNFINISHED: Final = "unfinished"
@@ -98,8 +99,15 @@ def was_scaled_to_zero(view: Snapshot, job: Job) -> bool:
 
 def standing_allocs(view: Snapshot, job: Job) -> list[Allocation]:
     """The allocations by which the job's latest run is judged."""
-    slots = _slots(job, _allocs_of_run(view, job))
-    return view.rule(without_surplus_workers)(slots, job) if has_items(job) else slots
+    allocs = _allocs_of_run(view, job)
+    if not has_items(job):
+        return _slots(job, allocs)
+    return view.rule(without_surplus_workers)(_slots(job, view.rule(without_relieved_workers)(allocs)), job)
+
+
+def without_relieved_workers(workers: Sequence[Allocation]) -> Sequence[Allocation]:
+    """The workers, except those that have exited with success and left open calls to a replacement."""
+    return [worker for worker in workers if not (is_to_be_replaced(worker) and _has_succeeded(worker))]
 
 
 def without_surplus_workers(slots: list[Allocation], job: Job) -> list[Allocation]:
