@@ -45,7 +45,14 @@ REGRESSIONS = {
     3224: "poetry: version ~1.0 || ~2.0",
 }
 """Seeds on which release 0.4.0 fails, each with the feature that shows the fault."""
-SAMPLE = (*range(33), *KEPT_SEEDS[:6])
+NEIGHBOURS = {
+    10051: "a call beyond the time limit",
+    10091: "together exceed the time limit",
+    10211: "a result beyond the memory",
+    10451: "an argument beyond the memory",
+}
+"""Seeds with kept calls that must not fail, each with the call beside them."""
+SAMPLE = (*NEIGHBOURS, *range(33), *KEPT_SEEDS[:6])
 
 
 def _parameter(seed):
@@ -72,6 +79,6 @@ def test_a_run_gives_the_local_result_or_names_the_difference(bed, case):
 
 
 def test_the_regression_seeds_still_have_their_features():
-    for seed, label in REGRESSIONS.items():
+    for seed, label in (REGRESSIONS | NEIGHBOURS).items():
         labels = [feature.label for feature in generate(seed).features]
         assert any(label in one for one in labels), f"a generator has changed: replace seed {seed} for {label!r}"
