@@ -15,7 +15,7 @@ from orch.core.state.run_data import stored
 from orch.core.state.snapshot import Snapshot
 from orch.model.run_data.segments import STRIDE
 from orch.model.run_data.spans import places_of
-from orch.model.run_data.stored import Chunk, ChunkKey, Content, DataRecord
+from orch.model.run_data.stored import Chunk, ChunkKey, Content, DataRecord, split_digests
 from orch.sim.checkers import Violation
 
 
@@ -32,6 +32,8 @@ def serial_of(record: DataRecord) -> int:
 
 def digests_of(record: DataRecord) -> list[bytes]:
     """As a reader finds them."""
+    if record.kind == "blob":
+        return list(split_digests(record.content.chunks))
     return manifests.chunks_of(manifests.decode(record.content.inline).entries) if record.spans else record.digests
 
 
