@@ -261,9 +261,12 @@ class ItemsHook(WorkerSocketHook):
 
     def _poll(self, is_over: threading.Event, may_have_ended: Callable[[], bool]) -> float:
         """Store a new save of the running item. Returns the seconds until the next poll."""
+        # Requests are read before the mark: a later request may be that of an item that has started meanwhile.
+        declared = declarations.Declarations(self.context.files)
+        requests = declared.pending().requests
         item, _ = self._running()
         if item is None or item == self._finished:
-            declarations.Declarations(self.context.files).reject("this call has no checkpoint")
+            declared.answer(requests, "skipped", "this call has no checkpoint")
             return storer.TIMING.poll
         return self._saves_of(item).poll(is_over, may_have_ended)
 

@@ -113,6 +113,23 @@ def test_only_a_running_item_can_declare_a_save(runs, start):
     assert [part.origin for part in runs.parts()] == ["declared"]
 
 
+def test_an_item_that_starts_and_declares_during_a_poll_keeps_its_save(runs, start, monkeypatch):
+    task = start()
+    read_mark = task.hook._running
+
+    def read_mark_and_start_item():
+        monkeypatch.setattr(task.hook, "_running", read_mark)
+        idle = read_mark()
+        run_item(task)
+        task.write({"c/step": "1"})
+        task.declare("1")
+        return idle
+
+    monkeypatch.setattr(task.hook, "_running", read_mark_and_start_item)
+    task.run(15)
+    assert task.answers() == {"1": "ok"}
+
+
 @cases("is_open, signal", open_at_the_stop_signal=(True, 15), written_just_before_a_late_kill=(False, 9))
 def test_the_next_attempt_passes_over_a_save_that_was(runs, start, ask, is_open, signal):
     task = start()
