@@ -21,7 +21,8 @@ HOUR = 3600 * SECOND
 
 def check_commands(site: Site, run: Run) -> None:
     flags = (f"-address={site.address}", f"-token={site.token}")
-    header, large, small = run("queue", *flags).out.splitlines()
+    header, large, small, _, others = run("queue", *flags).out.splitlines()
+    assert others.startswith("1 waiting job in other namespaces")
     assert header.split()[:3] == ["Position", "Job", "ID"]
     assert large.split()[:4] == ["1", "large", "default", "90"] and "reserved for this job on 1 node" in large
     assert small.split()[:2] == ["3", "small"] and "max_run_duration" in small

@@ -152,8 +152,9 @@ def test_a_queued_script_runs(queued):
 
 
 @needs_isolation
-def test_a_queued_shell_takes_a_session(queued, resumed, tmp_path):
-    shell = queued("shell").wait("running", TIMEOUT)
+def test_a_queued_shell_takes_a_session(resumed, tmp_path):
+    # Another process has built this upload, so its bytecode need not have the digest that `queued` expects.
+    shell = resumed.job("queued shell").wait("running", TIMEOUT)
     assert READY in shell.logs(follow=True)
     (alloc,) = shell.allocations()
     attach = ["alloc", "exec", alloc["ID"], "sh", "-c", ATTACH, "sh", "dumb"]

@@ -8,13 +8,14 @@ import textwrap
 from orch.common.run_data.packing import Packer, unpack
 from orch.common.run_data.transfer import Sender, read_generation
 from orch.core.run_data.manifest import Entry, Manifest
-from orch.model.run_data.stored import INPUT_NAME
+from orch.model.run_data.stored import upload_name
 from orch.sdk.client.run_data import open_remote
 from orch.sdk.jobs.stored_files import list_generations
 from tests.support import run_blocks
 from tests.support.history import batch
 from tests.support.wait import wait_until
 
+RELEASE = "0123456789abcdef"
 PRELUDE = """
 import os, pathlib, shutil, signal, sys, time
 os.chdir("local/code")
@@ -56,13 +57,15 @@ class Run:
 
     def start(self, code, upload=None, **settings):
         if upload is not None:
-            settings["Orch"] = {**run_blocks.script(), **settings.get("Orch", {})}
+            release = RELEASE if settings.get("Type") == "service" else ""
+            block = run_blocks.endpoint(release) if release else run_blocks.script()
+            settings["Orch"] = {**block, **settings.get("Orch", {})}
             with self.remote() as remote, Sender(remote) as sender:
                 packer = Packer(sender)
                 for name, content in upload.items():
                     entry = Entry(f"local/code/{name}".encode(), mode=0o4750, mtime_ns=7, size=len(content), uid=4321)
                     packer.add_file(entry, io.BytesIO(content).read)
-                remote.commit(sender.finish(Manifest(entries=packer.entries()), "input", INPUT_NAME))
+                remote.commit(sender.finish(Manifest(entries=packer.entries()), "input", upload_name(release)))
         self.world.submit(self.job(code, **settings))
 
     def get(self, path):
