@@ -88,6 +88,24 @@ def test_results_stay_readable_after_the_time_limit(gated):
     assert first[0] == 1 and "time limit" in str(second)
 
 
+@pytest.mark.parametrize("reuse", [False, True])
+def test_a_call_beyond_the_time_limit_fails_no_other_call(gated, reuse):
+    run = gated.options(time_limit="6s", reuse=reuse).map([-1, 1, 2], max_parallel=1)
+    first, *others = run.results(TIMEOUT, return_errors=True)
+    assert "time limit" in str(first) and [number for number, _ in others] == [1, 2]
+
+
+def test_a_killed_worker_is_replaced_and_the_dependants_run(running, remote, gated):
+    run = gated.options(reuse=True).map([-1, -2, 3], max_parallel=2)
+    dependant = remote(abs).options(after=run).submit(-1)
+    wait_for(run, running=2)
+    run.client.put(f"/v1/client/allocation/{run.allocations()[0]['ID']}/signal", {"Signal": "SIGKILL"})
+    wait_until(lambda: len(run.allocations()) == 3, "the replacement", timeout=TIMEOUT)
+    wait_until(lambda: release(running, run) or run.progress().succeeded == 3, "the calls", timeout=TIMEOUT)
+    run.wait("complete", TIMEOUT)
+    assert dependant.result(TIMEOUT) == 1
+
+
 def test_the_replacement_of_a_stopped_worker_makes_only_the_unfinished_calls(running, gated):
     run = gated.map([1, -1, 2], max_parallel=1)
     wait_for(run, succeeded=1, running=1)

@@ -23,6 +23,7 @@ from typing import Final, Literal, final
 
 from orch.model.allocs.alloc import Allocation
 from orch.model.allocs.exit_rules import failed_by_host, was_interrupted
+from orch.model.allocs.termination import LIMITS, reason_of
 from orch.model.runs.arrays import gives_way
 from orch.model.runs.calls import MAX_BATCH, Exchange, Grant, LogEntry, Outcome
 
@@ -30,7 +31,7 @@ Standing = Literal["live", "stopping", "gone", "failed"]
 """What a worker's state means for its claims. A `stopping` worker keeps its claims, but gets no new calls.
 
 The claims of a worker that is `gone` or `failed` go to other workers. Only a `failed` worker's calls are suspected of
-having ended that worker.
+having ended that worker, which includes a stop at its time limit.
 """
 StandingOf = Callable[[str], Standing]
 MAX_SHRINK: Final = 4
@@ -46,7 +47,8 @@ def standing(alloc: Allocation | None) -> Standing:
         return "gone"
     if alloc.is_client_terminal:
         is_blameless = was_interrupted(alloc) or failed_by_host(alloc)
-        return "failed" if alloc.client_status == "failed" and not is_blameless else "gone"
+        has_failed = alloc.client_status == "failed" or reason_of(alloc) in LIMITS
+        return "failed" if has_failed and not is_blameless else "gone"
     if alloc.client_status == "unknown":  # its node is disconnected, and a replacement should not wait for it
         return "gone"
     return "stopping" if alloc.is_server_terminal or gives_way(alloc) else "live"
@@ -64,6 +66,8 @@ class CallQueue:
         self.round = 0
         self.succeeded = 0
         self.failed = 0
+        self.first_calls: dict[str, int] = {}
+        """For each worker, the first call that it has claimed in this round."""
         self._states = bytearray(total)
         """A byte for each call, so that a retry finds the few open calls among millions without a loop."""
         self._claims: dict[str, tuple[int, ...]] = {}
@@ -79,6 +83,7 @@ class CallQueue:
             self.round = round_number
             self.failed = 0
             self._states = self._states.replace(bytes([_FAILED]), bytes([_OPEN]))
+            self.first_calls = {}
             self._claims = {}
             self._returned = set()
             self._next = 0
@@ -107,6 +112,14 @@ class CallQueue:
     def claimants(self) -> Collection[str]:
         """The workers that have claims."""
         return self._claims.keys()
+
+    def claims_of_worker(self, worker: str) -> tuple[int, ...]:
+        """In the order in which the worker makes the calls."""
+        return self._claims.get(worker, ())
+
+    def has_finished_call(self, worker: str) -> bool:
+        """Whether the worker's first call has an outcome."""
+        return worker in self.first_calls and not self.is_open(self.first_calls[worker])
 
     def decide(self, request: Exchange, workers: int, standing_of: StandingOf) -> LogEntry | None:
         """The log entry for an exchange by one of the run's `workers`; None if the exchange changes nothing."""
@@ -167,6 +180,7 @@ class CallQueue:
         self._withdraw_claims(taken)
         if entry.holding:
             self._claims[entry.worker] = entry.holding
+            self.first_calls.setdefault(entry.worker, entry.holding[0])
         first_unclaimed = max(self._next, max(entry.holding, default=-1) + 1)
         self._next = next(self._open_from(first_unclaimed), self.total)
 

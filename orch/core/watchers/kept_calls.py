@@ -76,8 +76,6 @@ class KeptCalls:
         """By position."""
         self.reports: dict[int, str] = {}
         """For each finished call, the name of the entry with its newest outcome."""
-        self.first_calls: dict[str, int] = {}
-        """For each worker, the first call that it has claimed."""
         self.queue = queue
         self._keep_seconds = keep_seconds
         self._active_at = now
@@ -88,16 +86,10 @@ class KeptCalls:
         if entry.submission is not None:
             self.calls_by_key[entry.submission.key] = len(self.submissions)
             self.submissions.append(AcceptedCall(name, entry.submission.key))
-        if entry.holding:
-            self.first_calls.setdefault(entry.worker, entry.holding[0])
         for outcome in entry.outcomes:
             self.reports[outcome.call] = name
             self._active_at = now
         self.is_closed = self.is_closed or entry.closes
-
-    def has_finished_call(self, worker: str) -> bool:
-        """Whether the worker's first call has an outcome."""
-        return worker in self.first_calls and not self.queue.is_open(self.first_calls[worker])
 
     def finished(self, calls: Iterable[int]) -> list[AcceptedCall]:
         """Those of these calls that have an outcome, and so no longer need their arguments."""

@@ -23,6 +23,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from orch.core.state.snapshot import Snapshot
+from orch.core.watchers.calls import standing
 from orch.core.watchers.kept_calls import KeptCalls, failure
 from orch.model.allocs.alloc import FAILED, Allocation
 from orch.model.allocs.exit_rules import rule_of
@@ -30,20 +31,23 @@ from orch.model.allocs.termination import LIMITS, Reason, termination_of
 from orch.model.jobs.job import Job
 from orch.model.runs.arrays import is_to_be_replaced
 from orch.model.runs.calls import LogEntry
-from orch.model.runs.kinds import keeps_worker
+from orch.model.runs.kinds import has_items, keeps_worker
 from orch.model.spec.files.durations import format_duration
 
 MAX_FRUITLESS_WORKERS: Final = 3
 
 
 def ending_workers(state: Snapshot, node_id: str, updates: Iterable[Allocation]) -> Iterator[Allocation]:
-    """The kept workers that a node's report ends and that no other rule covers, each as the report leaves it."""
+    """The workers that a node's report ends and that no other rule covers, each as the report leaves it.
+
+    A worker of a map or an array that exits with success has found no item left (`item_replacement.py` has the rest).
+    """
     for update in updates:
         stored = state.alloc(update.id) if update.is_client_terminal else None
         if stored is None or stored.node_id != node_id or stored.is_terminal or stored.desired_transition.migrate:
             continue
         job = state.job(stored.namespace, stored.job_id)
-        if job is None or job.stop or job.create_index != stored.job_create_index or not keeps_worker(job):
+        if job is None or job.stop or job.create_index != stored.job_create_index or not has_items(job):
             continue
         ended = replace(
             stored,
@@ -51,7 +55,7 @@ def ending_workers(state: Snapshot, node_id: str, updates: Iterable[Allocation])
             client_description=update.client_description,
             task_states=update.task_states,
         )
-        if not rule_of((ended,)):
+        if not rule_of((ended,)) and (keeps_worker(job) or standing(ended) == "failed"):
             yield ended
 
 
@@ -60,7 +64,7 @@ def last_entry(calls: KeptCalls, job: Job, ended: Allocation) -> LogEntry | None
     queue = calls.queue
     entry = LogEntry(round=queue.round, worker=ended.id)
     has_claim = ended.id in queue.claimants
-    first_call = calls.first_calls.get(ended.id)
+    first_call = queue.first_calls.get(ended.id)
     how = termination_of(ended)
     assert how is not None
     has_given_up = how.reason is Reason.EXIT_CODE and not has_claim  # as after a set-up that fails

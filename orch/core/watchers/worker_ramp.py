@@ -35,7 +35,7 @@ class Load(NamedTuple):
     """The slots that have or have had a worker."""
     limit: int
     """The slots that the scheduler may fill now; 0 after a worker has ended the growth."""
-    count: int
+    max_workers: int
     is_blocked: bool = False
     has_results: bool = False
     """Whether a call has succeeded."""
@@ -53,7 +53,7 @@ class WorkerRamp:
     def slots(self, load: Load, now: float) -> int | None:
         """The number of slots to ask the scheduler for; None if the present limit is right."""
         starting = load.live - load.busy
-        useful = min(load.filled + max(load.unclaimed - starting, 0), load.count)
+        useful = min(load.filled + max(load.unclaimed - starting, 0), load.max_workers)
         wanted = min(self._worthwhile(load, now), useful)
         may_grow = bool(load.limit) or load.has_results  # or else each new worker might fail as the last one did
         if may_grow and wanted > max(load.limit, load.filled):
@@ -69,7 +69,7 @@ class WorkerRamp:
             self._finished, self._finished_at = load.finished, now
         if finished <= 0:  # a retry opens calls again
             is_long = not finished and load.busy and seconds >= min(self._horizon, MAX_SILENCE)
-            return load.count if is_long else 0
+            return load.max_workers if is_long else 0
         work_left = load.open * load.busy * seconds / finished
         missing = int(work_left / self._horizon) - load.live
         return min(load.filled + missing, 2 * max(load.limit, load.filled))

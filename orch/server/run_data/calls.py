@@ -30,6 +30,7 @@ from orch.core.state.run_data import stored
 from orch.core.state.workloads.job_history import collected_job
 from orch.core.watchers import kept_replacement
 from orch.core.watchers.calls import CallQueue, Standing, standing
+from orch.core.watchers.item_replacement import has_waiting_items
 from orch.core.watchers.kept_calls import KeptCalls, failure, seconds_to_half_limit, seconds_to_retirement
 from orch.formats.run_data.whole_entries import needs_whole_entries
 from orch.model.allocs.alloc import Allocation, DesiredTransition
@@ -72,7 +73,7 @@ MAX_WAIT_SECONDS: Final = 10.0
 """The longest time for which the leader holds a request, well below `CALL_SECONDS`."""
 PAGE_BYTES: Final = 4 << 20
 SETTLE_SECONDS: Final = 3.0
-"""How long a node's report waits for the call log of a kept worker that has ended."""
+"""How long a node's report waits for the call log of a worker that has ended."""
 LOAD_AT_ONCE: Final = 50
 IDLE_SECONDS: Final = 600.0
 """How long the leader keeps an unused log in memory."""
@@ -239,14 +240,14 @@ class CallLogs:
         if log.kept is None or not exchange.want:
             return False
         reported = sum(log.queue.is_open(outcome.call) for outcome in exchange.outcomes)
-        if log.queue.open_calls <= reported or not (reported or log.kept.calls.has_finished_call(exchange.worker)):
+        if log.queue.open_calls <= reported or not (reported or log.queue.has_finished_call(exchange.worker)):
             return False
         state = self._replica.store.snapshot()
         worker = state.alloc(exchange.worker)
         return worker is not None and not seconds_to_half_limit(state, worker, now=self._now())
 
     async def replace_workers(self, node_id: str, updates: Sequence[Allocation]) -> None:
-        """Before a node's report is stored: mark the kept workers that it ends, if their open calls need another."""
+        """Before a node's report is stored: mark the workers that it ends, if their open calls need another."""
         for ended in tuple(kept_replacement.ending_workers(self._replica.store.snapshot(), node_id, updates)):
             if await self._needs_replacement(ended):
                 await self._replica.propose(AllocUpdateDesiredTransition(allocs={ended.id: REPLACE}))
@@ -259,14 +260,14 @@ class CallLogs:
         try:
             async with asyncio.timeout(SETTLE_SECONDS):
                 log, job = await self._open(key)
+                is_needed = kept_replacement.may_replace(ended, workers, log.queue.has_finished_call)
                 if log.kept is None:
-                    return False
+                    return is_needed and has_waiting_items(log.queue, ended, workers)
                 calls = log.kept.calls
-                is_needed = kept_replacement.may_replace(ended, workers, calls.has_finished_call)
                 async with log.lock:
                     if (entry := kept_replacement.last_entry(calls, job, ended)) is not None:
                         await self._append(log, replace(log.kept.with_live_output(entry), previous=log.head))
-                    may_replace = kept_replacement.may_replace(ended, workers, calls.has_finished_call)
+                    may_replace = kept_replacement.may_replace(ended, workers, log.queue.has_finished_call)
                     is_needed = may_replace and calls.expects_calls
                     is_last = all(worker.is_terminal for worker in workers if worker.id != ended.id)
                     if is_last and log.queue.total and not (is_needed or calls.is_closed):

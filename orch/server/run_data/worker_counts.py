@@ -88,7 +88,7 @@ class WorkerCount:
             live=len(live),
             filled=len({worker.name for worker in workers}),
             limit=count if limit is None else limit.slots,
-            count=count,
+            max_workers=count,
             is_blocked=bool(state.blocked_evals_by_job(job.namespace, job.id)),
             has_results=bool(queue.succeeded),
         )

@@ -47,6 +47,7 @@ class Worker:
         self._timeout = plan["timeout"]
         self._reuses_process = plan["reuse"]
         self._is_single_call = plan["calls"] == 1
+        self._is_map = plan["calls"] > 1
         self._exit_seconds = self._timeout
         self._process = process or CallProcess(self._tick, preloads=space is not None, stop=plan.get("stop"))
         self._claims = claims or Claims(Outcomes, skips_checkpoints=space is None)
@@ -103,8 +104,8 @@ class Worker:
         if self._space is not None:
             self._space.close()
         if stops:
-            # Only a call with a space has a checkpoint, which the node must store before the call runs elsewhere.
-            self._claims.release_at_stop(holding=[last_call] if self._space else [])
+            # The node must store the call's checkpoint first, and the leader must know which call met a time limit.
+            self._claims.release_at_stop(holding=[last_call] if self._is_map else [])
             self._process.close(None)  # the node enforces `kill_timeout`
             return 128 + stops[0]
         self._process.close(self._exit_seconds)

@@ -14,7 +14,9 @@ OFFSET = struct.Struct("<Q")
 SOME_FAILED = 1
 CANNOT_START = 126
 FINAL_WORKER_CODES = (SOME_FAILED, CANNOT_START, 127)
-"""A worker that exits with such a code is not restarted, because it would end in the same way."""
+"""A worker that exits with such a code is neither restarted nor replaced, because it would end in the same way."""
+WORKER_FAULT = 75
+"""`EX_TEMPFAIL`: the worker cannot go on, as on a full disk, but another worker may."""
 
 
 class ArrayPlan(TypedDict):

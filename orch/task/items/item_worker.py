@@ -71,7 +71,8 @@ class ItemWorker:
             return item_plan.CANNOT_START
         except OSError as error:
             self._claims.release()
-            sys.exit(f"the worker cannot prepare the next item: {error}")
+            print(f"the worker cannot prepare the next item: {error}", file=sys.stderr)
+            return item_plan.WORKER_FAULT
         self._space.close()
         if stops:
             self._claims.release_at_stop(holding=[position])

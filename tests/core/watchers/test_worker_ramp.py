@@ -3,7 +3,7 @@
 from orch.core.watchers.worker_ramp import Load, WorkerRamp
 from tests.support.cases import cases
 
-FOUR_WORKERS = Load(finished=0, open=1000, unclaimed=996, busy=4, live=4, filled=4, limit=4, count=100)
+FOUR_WORKERS = Load(finished=0, open=1000, unclaimed=996, busy=4, live=4, filled=4, limit=4, max_workers=100)
 BLOCKED = {"is_blocked": True, "limit": 100}
 
 

@@ -124,6 +124,20 @@ def test_the_success_of_all_items_is_recorded_once(world, is_error):
     assert [bool(array.transition(worker).completes_job) for worker in "ab"] == [False, not is_error]
 
 
+@cases(
+    "status, finished, is_replaced",
+    failed_worker_with_open_items=("failed", (), True),
+    failed_worker_after_the_last_item=("failed", (0, 1), False),
+    successful_worker=("complete", (), False),
+)
+def test_the_replacement_of_a(world, status, finished, is_replaced):
+    array = Array(world, 2)
+    array.exchange("a", *finished)
+    report = Allocation(id=array.id_of("a"), client_status=status)
+    world.do(world.parts.server.call_logs.replace_workers("n1", [report]))
+    assert bool(array.transition("a").reschedule) == is_replaced
+
+
 def test_the_leader_asks_for_a_worker_for_each_long_call(world, monkeypatch):
     monkeypatch.setattr("orch.server.run_data.worker_counts.STEP_SECONDS", 0.01)
     monkeypatch.setattr("orch.core.watchers.worker_ramp.MAX_SILENCE", 0.05)

@@ -64,12 +64,12 @@ def test_a_set_up_that_fails_ends_the_worker_and_fails_no_call(bench):
     assert "could not be loaded and set up" in bench.stderr
 
 
-@pytest.mark.parametrize(("reuse", "claims"), [(False, (0,)), (True, ())])
-def test_a_stopped_call_has_no_outcome_and_keeps_its_claim_for_its_checkpoint(bench, reuse, claims):
+@pytest.mark.parametrize("reuse", [False, True])
+def test_a_stopped_call_has_no_outcome_and_keeps_its_claim(bench, reuse):
     bench.start_calls(function("forever()"), 2, reuse=reuse, retries=1).await_file("started")
     bench.process.send_signal(signal.SIGINT)
     assert bench.finish() == 128 + signal.SIGINT
-    assert (bench.outcomes, bench.claims(), counted(bench, "runs")) == ({}, claims, 1)
+    assert (bench.outcomes, bench.claims(), counted(bench, "runs")) == ({}, (0,), 1)
     assert reuse or (bench.local / "items/running").read_bytes().startswith(b"R")
 
 

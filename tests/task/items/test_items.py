@@ -238,7 +238,7 @@ def test_outputs_that_a_killed_worker_has_left_are_not_stored(bench):
 
 
 def test_a_worker_that_cannot_prepare_an_item_gives_up_its_claims(bench):
-    assert bench.start_array("", plan={"directory": "missing"}).finish() == 1
+    assert bench.start_array("", plan={"directory": "missing"}).finish() == 75
     assert (bench.outcomes, bench.claims()) == ({}, ())
     assert "the worker cannot prepare the next item" in bench.stderr
 

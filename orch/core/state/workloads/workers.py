@@ -34,7 +34,7 @@ def worker_limit(view: Snapshot, job: Job) -> WorkerLimit | None:
     workers = current_workers(view, job)
     if have_all_items_succeeded(workers):
         return WorkerLimit(is_finished=True)
-    last_exit = max((worker.modify_index for worker in workers if ends_growth(worker)), default=0)
+    last_exit = max((worker.modify_index for worker in workers if _ends_growth(worker)), default=0)
     evaluations = view.evals_by_job(job.namespace, job.id)
     requests = (
         evaluation
@@ -51,9 +51,10 @@ def worker_limit(view: Snapshot, job: Job) -> WorkerLimit | None:
     return WorkerLimit(slots=FIRST_WORKERS, is_provisional=True)
 
 
-def ends_growth(worker: Allocation) -> bool:
+def _ends_growth(worker: Allocation) -> bool:
     """Whether the worker has found no item left, or has met an error that a new worker would meet too."""
-    return reason_of(worker) is Reason.SUCCESS or rule_of((worker,)) == FAIL
+    rule = rule_of((worker,))
+    return rule == FAIL or (not rule and reason_of(worker) in (Reason.SUCCESS, Reason.EXIT_CODE))
 
 
 def have_all_items_succeeded(workers: Iterable[Allocation]) -> bool:

@@ -24,9 +24,6 @@ from orch.task.plan import Plan
 
 log: Final = logging.getLogger("orch.sdk")
 
-WORKER_RESTARTS: Final = {"attempts": 3, "mode": "fail", "delay": "1s", "interval": "8760h"}
-"""For a worker that was killed between items. `retries` counts for each item."""
-
 
 class Prepared(NamedTuple):
     """The run's settings, what its plan and its upload gain, and the block of its kind."""
@@ -77,7 +74,6 @@ def prepare(settings: ProgramSettings, command: Sequence[str] = ()) -> Prepared:
         "checkpoint": _checkpoint(root, common.pop("checkpoint", None)),
         "final_exit_codes": _exit_codes(settings.get("fail_on_exit_codes") or ()),
     }
-    common["restart"] = settings.get("restart") or WORKER_RESTARTS
     common["fail_on_exit_codes"] = list(item_plan.FINAL_WORKER_CODES)
     workers = min(_max_parallel(settings.get("max_parallel"), indexes.max_parallel), total)
     plan: Plan = {"array": array, "workers": workers, "stop": item_stop(settings)}
