@@ -5,7 +5,7 @@ from random import Random
 from typing import NamedTuple
 
 from tests.sdk.launch.oracle.case import Case
-from tests.sdk.launch.oracle.features import files, git, modules, neighbours, pins, process
+from tests.sdk.launch.oracle.features import files, git, modules, neighbours, pins, process, worker_ends
 
 
 class Kind(NamedTuple):
@@ -35,8 +35,10 @@ KINDS = {
     "pins": Kind(5, ANY_FORM, (pins.packages,)),
     "poetry": Kind(2, ("script",), (pins.poetry,)),
     "kept": Kind(0, ("function",), (modules.state, modules.sharing, modules.code, process.kept), is_mixed=False),
+    "worker ends": Kind(0, ("map", "array"), (worker_ends.ending_worker,), is_mixed=False),
     "neighbours": Kind(0, ("function",), (neighbours.shared_worker,), is_mixed=False),
 }
+WORKER_END_SEEDS = range(10_031, 1 << 64, 200)
 NEIGHBOUR_SEEDS = range(10_011, 1 << 64, 40)
 KEPT_SEEDS = range(10_000, 1 << 64, 20)
 """A weight would change the kinds of the regression seeds, which are all lower."""
@@ -47,6 +49,7 @@ def generate(seed):
     (name,) = random.choices(list(KINDS), [kind.weight for kind in KINDS.values()])
     name = "kept" if seed in KEPT_SEEDS else name
     name = "neighbours" if seed in NEIGHBOUR_SEEDS else name
+    name = "worker ends" if seed in WORKER_END_SEEDS else name
     form = random.choice(KINDS[name].forms)
     own = (process.start_and_exit, *KINDS[name].generators)
     features = []
