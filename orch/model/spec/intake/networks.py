@@ -36,22 +36,24 @@ def _may_join_host(container: Task) -> bool:
 def with_own_networks(job: Job) -> Job:
     """The job with a bridge network for each batch group that would use the host's network without asking for it.
 
+    So does a run's container, since the daemon's own bridge would admit other containers on every port.
     The members of a gang and a Ray driver must be reachable from other hosts on any port, so they stay as they are.
     """
     if job.type != BATCH or job.is_gang:
         return job
-    return job.changed(
-        task_groups=tuple(_bridged(group) if _is_undecided(group) else group for group in job.task_groups)
-    )
+
+    def needs_bridge(group: TaskGroup) -> bool:
+        uses_host = any(mode == HOST for mode, _ in effective_modes(group))
+        return _is_undecided(group) and (uses_host or job.run is not None)
+
+    groups = (_bridged(group) if needs_bridge(group) else group for group in job.task_groups)
+    return job.changed(task_groups=tuple(groups))
 
 
 def _is_undecided(group: TaskGroup) -> bool:
     if any(network.mode for network in group.networks):
         return False
-    for task in group.tasks:
-        if task.config.get("network_mode") or (task.orch is not None and task.orch.ray_driver):
-            return False
-    return any(mode == HOST for mode, _ in effective_modes(group))
+    return not any(task.config.get("network_mode") or (task.orch and task.orch.ray_driver) for task in group.tasks)
 
 
 def _bridged(group: TaskGroup) -> TaskGroup:
