@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import shlex
-
 from orch.cli.command import Call
 from orch.cli.flags import nearest
 from orch.model.error_codes import ErrorCode
 from orch.model.errors import Forbidden, NotFound, OrchError, SystemFailure
 from orch.sdk.client import api
 from orch.sdk.client.base import NEEDS_TLS
+from orch.task.pasting import shell_word
 
 
 def for_error(call: Call, error: OrchError) -> str:
@@ -73,7 +72,7 @@ def for_missing_job(call: Call, name: str) -> str:
     try:
         if elsewhere := call.send(api.get_jobs(prefix=name, namespace="*", per_page=1)):
             job, namespace = elsewhere[0]["ID"], elsewhere[0]["Namespace"]
-            return f'\nJob "{job}" is in another namespace: add -namespace {shlex.quote(namespace)}'
+            return f'\nJob "{job}" is in another namespace: add -namespace {shell_word(namespace)}'
         near = nearest(name, [job["ID"] for job in call.send(api.get_jobs(per_page=1000))])
     except OrchError:
         return ""

@@ -27,6 +27,7 @@ from orch.cli.failure import Failure, said
 from orch.cli.flags import TRUE, Flag, Forwards, Parsed, Rewrite, never
 from orch.model.errors import OrchError
 from orch.sdk.client.environment import variable
+from orch.task.pasting import shell_command
 
 if TYPE_CHECKING:
     from orch.sdk.client.request import Request
@@ -157,6 +158,15 @@ class Call:
         """Whether a flag was given at all."""
         return name in self.parsed.given
 
+    def command_for(self, words: str, /, *arguments: object, **flags: object) -> str:
+        """Another command for pasting, in the region and the namespace that this command line names."""
+        scope = {name: self.text(name) for name in ("region", "namespace") if self.has(name)}
+        return shell_command(f"{self.program} {words}", *arguments, **{**scope, **flags})
+
+    def repeated_flags(self) -> dict[str, object]:
+        """The given flags, for a hint that repeats them. A token is never printed."""
+        return {name: value for name, value in self.parsed.flags.items() if self.has(name) and name != "token"}
+
     def usage_error(self, text: str) -> Failure:
         """An error in the command line, with a pointer to the command's help."""
         return Failure(f"{text}\nRun `{self.program} {self.name} -help` for details.")
@@ -270,12 +280,11 @@ class Call:
 
     def hint(self, text: str, path: str, *, end: str = "") -> None:
         """Print the address of the matching page of the web UI, and open the page if -ui is set."""
-        import shlex
 
         page = f"{self.client.base_url}/ui/{path}"
         if (self.variable("CLI_SHOW_HINTS") or "true") in TRUE:
             needs_proxy = self.settings.context and self.client.tls.cert
-            shown = f"`{self.program} ui {shlex.quote(f'/ui/{path}')}`" if needs_proxy else page
+            shown = f"`{shell_command(f'{self.program} ui', f'/ui/{path}')}`" if needs_proxy else page
             self.warn(f"\n\n==> {text}: {shown}{end}")
         if self.on("ui"):
             import webbrowser

@@ -7,7 +7,6 @@ almost surely meant for orch, and a run that went ahead would lack its GPU.
 from __future__ import annotations
 
 import re
-import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
@@ -15,6 +14,7 @@ from orch.cli.command import Call
 from orch.cli.failure import Failure
 from orch.cli.flags import Flag
 from orch.common import platform
+from orch.task.pasting import shell_word
 
 HIDDEN_TOKEN: Final = "TOKEN"
 """Stands for a token's value, since errors end up in logs."""
@@ -77,4 +77,4 @@ def _shown(words: Sequence[str]) -> str:
         from subprocess import list2cmdline
 
         return list2cmdline(safe)
-    return shlex.join(safe)
+    return " ".join(map(shell_word, safe))

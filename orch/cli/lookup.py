@@ -169,9 +169,9 @@ def find_alloc(call: Call, prefix: str) -> responses.Allocation:
         return _by_name(call, prefix)
     begin = even(prefix)
     if not HEX.issuperset(prefix):
-        advice = f"`{call.program} job allocs {prefix}` lists a job's allocations"
+        advice = f"`{call.command_for('job allocs', prefix)}` lists a job's allocations"
         if call.name.endswith("logs") and call.program != "nomad":
-            advice = f"`{call.program} job logs {prefix}` prints the logs of a whole job"
+            advice = f"`{call.command_for('job logs', prefix)}` prints the logs of a whole job"
         raise Failure(f'"{prefix}" is not an allocation: use an ID prefix or job.group[0]. {advice}')
     with call.trying("Error: cannot get the allocation"):
         found = call.read(api.get_allocations(prefix=begin, namespace=call.namespace or "*"))

@@ -26,6 +26,7 @@ from orch.config.settings.stored import StoredSettings
 from orch.formats.settings import option_values
 from orch.model.errors import UserError
 from orch.model.options.kinds import is_true
+from orch.task.pasting import shell_word
 
 KEYRING: Final = f"{SERVER_OPTION}keyring_file"
 
@@ -164,7 +165,10 @@ def _weakened(before: Layer, after: Layer, flags: Layer) -> Iterator[str]:
             yield f"these settings would turn off {_name(key)}; if that is intended, add {_flag_for(key)}"
     old, new = (layer[KEYRING].value if KEYRING in layer else "" for layer in (before, after))
     if old and old != new and KEYRING not in flags:
-        yield f"these settings would stop using the keyring file {old}; if that is intended, add -keyring-file={new}"
+        yield (
+            f"these settings would stop using the keyring file {old}; if that is intended, "
+            f"add -keyring-file={shell_word(new)}"
+        )
 
 
 def _name(key: str) -> str:

@@ -36,6 +36,7 @@ from orch.config.settings.stored import remember_data_dir
 from orch.model.encoding.codec import pack, unpack
 from orch.model.errors import OrchError, SystemFailure, UserError
 from orch.model.options.drivers import RAW_EXEC
+from orch.task.pasting import shell_word
 
 NODE_TITLE: Final = f"ray::{supervisor.OrchNode.__name__}"
 POLL_SECONDS: Final = 0.2
@@ -103,7 +104,9 @@ def _check_no_node(host: Host, board: Board) -> None:
         return
     _join(host)
     if _may_run(started, host) and supervisor.has_actor(name):
-        raise UserError(f"the host is disabled, but runs a node: drain it with `orch down -host {host.label}`")
+        raise UserError(
+            f"the host is disabled, but runs a node: drain it with `orch down -host {shell_word(host.label)}`"
+        )
     supervisor.end_actor(name)
     board.note_started(host.label, Started())
 

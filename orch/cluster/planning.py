@@ -37,6 +37,7 @@ from orch.formats.settings import inferred
 from orch.model.errors import OrchError, UserError
 from orch.model.options.server import KEYRING_FILE
 from orch.server.options import invalid_server_options
+from orch.task.pasting import shell_word
 
 Warn = Callable[[str], None]
 
@@ -115,7 +116,7 @@ def _check_dedicated_options(layer: Layer, named: Layer, warn: Warn) -> None:
     for key, reason in unusable_options(layer):
         if key in named:
             raise UserError(f"{layer[key].source}: {reason}: omit that setting, or turn ray.dedicated off on all hosts")
-        warn(f"{reason}: remove the stored setting with `orch up -unset {key}`")
+        warn(f"{reason}: remove the stored setting with `orch up -unset {shell_word(key)}`")
 
 
 def _with_clients(found: Inventory) -> Inventory:
@@ -148,7 +149,7 @@ def _missing_servers(plan: Plan) -> Iterator[str]:
         if flag(report.layer, "server.enabled") and report.disk.server is None and expected > len(plan.places):
             yield (
                 f"host {host.label} runs no server, because bootstrap_expect applies only to a new cluster: "
-                f"run `orch operator raft add-peer -host={host.label}`"
+                f"run `orch operator raft add-peer -host={shell_word(host.label)}`"
             )
 
 
@@ -201,7 +202,7 @@ def _check_versions(found: Inventory, warn: Warn) -> None:
         if report.is_enabled and (outdated := sorted(running - {report.release.version})):
             warn(
                 f"host {host.label} has orch {report.release.version}, but still runs {outdated[0]}: "
-                f"run `orch operator upgrade restart -host {host.label}`"
+                f"run `orch operator upgrade restart -host {shell_word(host.label)}`"
             )
 
 
@@ -245,7 +246,10 @@ def _unappliable(found: Inventory, changes: Changes, warn: Warn) -> Iterator[tup
     for host, report in found.reports.items():
         node, label = found.node(host), host.label
         if node and not report.runs_node:
-            yield host, f"host {label} is disabled, but runs a node: drain it with `orch down -host {label}`"
+            yield (
+                host,
+                f"host {label} is disabled, but runs a node: drain it with `orch down -host {shell_word(label)}`",
+            )
         elif node and node.data_dir != node_dir(report.data_dir, host):
             problem = (
                 f"cannot change the data directory of host {label} from {Path(node.data_dir).parent} to "

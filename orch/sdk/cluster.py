@@ -18,6 +18,7 @@ from orch.sdk.client.sync_client import Client
 from orch.sdk.connection import Connection, chosen, current_connection, open_client
 from orch.sdk.jobfiles import host_at, read_text
 from orch.sdk.jobs.handle import JobHandle, register
+from orch.task.pasting import shell_command
 
 if TYPE_CHECKING:
     from orch.sdk.data.named_data import NamedData
@@ -101,7 +102,8 @@ def _document(source: Any, variables: Mapping[str, object]) -> dict[str, Any]:
     path = Path(source)
     if path.suffix.lower() == ".py":
         raise BadRequest(
-            f"{path} is a Python script, not a job file: run it with `orch run {path}`, or use @orch.function"
+            f"{path} is a Python script, not a job file: run it with `{shell_command('orch run', path)}`, "
+            "or use @orch.function"
         )
     written = written_job(read_text(path), str(path), variables, host_at(path.parent))
     return _with_own_namespace(valid_job(written, str(path)).to_json(), written)

@@ -37,6 +37,7 @@ from orch.model.errors import Conflict, NotFound, OrchError, UserError
 from orch.server.broker import broker_name
 from orch.server.options import is_tls_on
 from orch.server.serving.ingress_settings import server_ports
+from orch.task.pasting import shell_word
 
 log: Final = logging.getLogger("orch.hosts")
 
@@ -257,7 +258,7 @@ class RayLauncher:
         if (found := report.disk.server) is not None and found.server_id in members:
             raise Conflict(
                 f"host {label} has server {found.server_id} already, which is a Raft peer; remove that server "
-                f"first with `orch operator raft remove-peer -peer-id={found.server_id}`"
+                f"first with `orch operator raft remove-peer -peer-id={shell_word(found.server_id)}`"
             )
         return host, report, settings
 

@@ -140,5 +140,5 @@ def unblock(call: Call) -> None:
     id, response = _update(call, api.put_deployment_unblock, "unblock")
     name = short(id, call.on("verbose"))
     if not response["DeploymentModifyIndex"]:
-        raise Failure(f'Deployment "{name}" is not blocked; see `{call.program} deployment status {name}`')
+        raise Failure(f'Deployment "{name}" is not blocked; see `{call.command_for("deployment status", name)}`')
     call.say(f'Deployment "{name}" unblocked')

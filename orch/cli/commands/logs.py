@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
-
 from orch.cli.command import Call, command, option, switch
 from orch.cli.commands.job.items import print_log
 from orch.cli.commands.job.logs import chosen_kinds, print_logs
@@ -48,7 +46,7 @@ def logs(call: Call) -> None:
     except NoSuchJob:
         if not _is_allocation(call, word):
             raise
-        right = shlex.join((call.program, "alloc", "logs", word))
+        right = call.command_for("alloc logs", word)
         raise Failure(f'"{word}" is an allocation, not a job: use `{right}`') from None
 
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
-
 import msgspec
 
 from orch.cli.command import JSON, Call, command, switch
@@ -35,18 +33,8 @@ def ls(call: Call) -> None:
         return
     if word and not listing.jobs:
         raise Failure(f'No job matches "{word}"; `{call.program} ls` lists the jobs')
-    show_listing(call, listing, all_of_them=ls_all(call, *("-mine",) * call.on("mine"), *call.args))
-
-
-def ls_all(call: Call, *words: str) -> str:
-    """The command line that lists all jobs of the command's namespace."""
-    return ls_line(call, *words, flags=("-all",))
-
-
-def ls_line(call: Call, *words: str, flags: tuple[str, ...] = ()) -> str:
-    """An `ls` command line for the command's region and namespace."""
-    scope = (word for name in ("region", "namespace") if call.has(name) for word in (f"-{name}", call.text(name)))
-    return shlex.join((call.program, "ls", *flags, *scope, *words))
+    words = "ls -all -mine" if call.on("mine") else "ls -all"
+    show_listing(call, listing, all_of_them=call.command_for(words, *call.args))
 
 
 def _read(call: Call, word: str) -> JobListing:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from orch.cli.command import Call, command, switch
 from orch.config.settings.ray_settings import ray_variables
+from orch.task.pasting import shell_word
 
 
 @command(
@@ -22,4 +23,4 @@ def ray_env(call: Call) -> None:
       $ ray start --head
     """
     for name, value in ray_variables("short" if call.on("short-health-checks") else "long").items():
-        call.say(f"export {name}={value}")
+        call.say(f"export {name}={shell_word(value)}")

@@ -26,6 +26,7 @@ from orch.cli.runs.run_placement import announce, warn_if_unfit
 from orch.model import responses
 from orch.model.errors import Forbidden, OrchError
 from orch.sdk.client import api
+from orch.task.pasting import shell_word
 
 if TYPE_CHECKING:
     from orch.model.spec.python.run_settings import ProgramSettings
@@ -132,7 +133,7 @@ def _run_program(call: Call) -> int:
         job.stop()
         call.warn(f"Stopped job {job.id}")
         if call.texts("output"):
-            call.warn(f"`{call.program} job outputs {job.id}` downloads the outputs so far")
+            call.warn(f"`{call.command_for('job outputs', job.id)}` downloads the outputs so far")
         _suggest_resume(call, job)
         if piped is not None:
             name_left_files(call, job)
@@ -162,7 +163,7 @@ def _collect(call: Call, job: JobHandle) -> Stored:
     from orch.sdk.launch.downloads.outputs import Stored, describe
 
     if call.texts("output"):
-        with call.trying(f"Error: cannot download the outputs; try `{call.program} job outputs {job.id}`"):
+        with call.trying(f"Error: cannot download the outputs; try `{call.command_for('job outputs', job.id)}`"):
             return outputs.download(call, job.id, outputs.local_top(call, job.id)).stored
     with suppress(OrchError):  # only hints depend on the response
         return describe(job.client, (job.namespace, job.id), outage_seconds=0)
@@ -178,7 +179,9 @@ def name_left_files(call: Call, job: JobHandle) -> None:
         if note := describe(job.client, (job.namespace, job.id), outage_seconds=0).left_note:
             call.warn(note)
         elif is_stopping:
-            call.warn(f"Once the run has stopped, `{call.program} job outputs {job.id}` names its new and edited files")
+            call.warn(
+                f"Once the run has stopped, `{call.command_for('job outputs', job.id)}` names its new and edited files"
+            )
 
 
 def _suggest_resume(call: Call, job: JobHandle) -> None:
@@ -186,10 +189,10 @@ def _suggest_resume(call: Call, job: JobHandle) -> None:
 
     with suppress(OrchError):
         if start_of(job.client, (job.namespace, job.id), ()).checkpoint:
-            region = f"-region {job.client.region} " if job.client.region else ""
+            region = f"-region {shell_word(job.client.region)} " if job.client.region else ""
             call.warn(
                 "The run has a checkpoint. "
-                f"To continue from it, put `{region}-resume {job.id}` after `{call.program} run`"
+                f"To continue from it, put `{region}-resume {shell_word(job.id)}` after `{call.program} run`"
             )
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from contextlib import nullcontext, suppress
 from secrets import token_hex
 from typing import TYPE_CHECKING, Final, cast
@@ -17,6 +16,7 @@ from orch.model import responses
 from orch.model.errors import OrchError
 from orch.model.spec.python.serve_settings import ServeSettings
 from orch.sdk.client import api
+from orch.task.pasting import shell_word
 
 if TYPE_CHECKING:
     from orch.cli.endpoint_proxy import Upstream
@@ -60,20 +60,16 @@ def serve(call: Call) -> int:
         if not call.on("detach"):
             follow_release(endpoint, release, call.warn)
     except KeyboardInterrupt:
-        call.warn(f"The rollout continues: see `{call.program} job status {name}`")
+        call.warn(f"The rollout continues: see `{call.command_for('job status', name)}`")
         return INTERRUPTED
     call.say(endpoint.url)
     found = cast(responses.EndpointStatus, endpoint.status())
     for problem in () if call.on("detach") else found["Problems"] or ():
         call.warn(f"Warning: {problem}")
     if found["NeedsToken"] and not endpoint.tokens():
-        call.warn(f"Callers need a token:\n  TOKEN=$({call.program} endpoint token {_named(call, name)})")
+        call.warn(f"Callers need a token:\n  TOKEN=$({call.command_for('endpoint token', name)})")
         call.warn(f"  {_curl(call, found)}")
     return 0
-
-
-def _named(call: Call, name: str) -> str:
-    return f"-namespace {call.namespace} {name}" if call.has("namespace") else name
 
 
 def _curl(call: Call, found: responses.EndpointStatus) -> str:
@@ -81,12 +77,12 @@ def _curl(call: Call, found: responses.EndpointStatus) -> str:
     tls = call.settings.tls
     words = ["curl"]
     if tls and tls.ca and found["HasClusterCertificate"]:
-        words += ["--cacert", shlex.quote(tls.ca)]
+        words += ["--cacert", shell_word(tls.ca)]
     if found["NeedsToken"]:
         words += ["-H", '"Authorization: Bearer $TOKEN"']
     elif tls and tls.cert:
-        words += ["--cert", shlex.quote(tls.cert), "--key", shlex.quote(tls.key or tls.cert)]
-    return " ".join((*words, shlex.quote(url + (found["Check"] or "/"))))
+        words += ["--cert", shell_word(tls.cert), "--key", shell_word(tls.key or tls.cert)]
+    return " ".join((*words, shell_word(url + (found["Check"] or "/"))))
 
 
 def _handle(call: Call) -> EndpointHandle:
@@ -157,7 +153,7 @@ def token(call: Call) -> None:
     name = call.args[1] if len(call.args) > 1 else token_hex(4)
     with call.trying("Error: cannot create the token"):
         call.say(_handle(call).create_token(name))
-    call.warn(f"`{call.program} endpoint revoke {_named(call, call.args[0])} {name}` revokes the token")
+    call.warn(f"`{call.command_for('endpoint revoke', call.args[0], name)}` revokes the token")
 
 
 @command("[options] <endpoint> <token name>", takes=(2, 2))

@@ -82,7 +82,7 @@ def shell(call: Call) -> int:
     finally:
         reason = _end(call, job)
     if call.texts("output"):
-        with call.trying(f"Error: cannot download the outputs; try `{call.program} job outputs {job.id}`"):
+        with call.trying(f"Error: cannot download the outputs; try `{call.command_for('job outputs', job.id)}`"):
             job.download(".", timeout=STORE_SECONDS)
     else:
         name_left_files(call, job)
@@ -108,7 +108,7 @@ def _attach(call: Call, job: JobHandle) -> int:
     job.wait("running", math.inf)
     Thread(target=copy_errors, daemon=True).start()
     if not any(READY in line for line in job.logs(follow=True)):
-        raise Failure(f"The shell did not start: see `{call.program} job status {job.id}`")
+        raise Failure(f"The shell did not start: see `{call.command_for('job status', job.id)}`")
     first = next(one for one in job.allocations() if one["Name"].endswith("[0]"))
     session = {"task": "main", "command": ["sh", "-c", ATTACH, "sh", call.environment.get("TERM") or "dumb"]}
     code = run_in(call, first["ID"], session, True, has_terminal(), "~")

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from orch.cli.command import Call, command, option, switch
 from orch.cli.failure import Failure
+from orch.task.pasting import shell_word
 
 if TYPE_CHECKING:
     from orch.sim.checkers import Violation
@@ -56,7 +57,10 @@ def sim(call: Call) -> int:
     call.say(f"{found.runs} runs in {found.cpu_s:.0f} s of CPU time")
     if found.seed is None:
         return 0
-    call.say(f"seed {found.seed}: {found.violation}\nReplay it with: orch sim -world {kind.name} -seed {found.seed}")
+    call.say(
+        f"seed {found.seed}: {found.violation}\nReplay it with: "
+        f"orch sim -world {shell_word(kind.name)} -seed {shell_word(found.seed)}"
+    )
     return 1
 
 

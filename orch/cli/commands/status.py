@@ -74,7 +74,6 @@ def _uses_plain_words(call: Call) -> bool:
 
 def _show_summary(call: Call) -> bool:
     """False if the token's permissions allow only the list of `job status`."""
-    from orch.cli.commands.ls import ls_all
     from orch.cli.display import attention, job_listing
     from orch.cli.run_lookup import read_listing
 
@@ -82,7 +81,7 @@ def _show_summary(call: Call) -> bool:
     if (listing := read_listing(call, details=True, **limits)) is None:
         return False
     attention.show_cluster(call, listing.counts, attention.degraded_jobs(call))
-    job_listing.show_listing(call, listing, all_of_them=ls_all(call))
+    job_listing.show_listing(call, listing, all_of_them=call.command_for("ls -all"))
     call.hint("All jobs in the web UI", "jobs")
     return True
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
@@ -13,6 +12,7 @@ from orch.cli.display.render import age, short, size, wrapped
 from orch.model import responses
 from orch.model.run_data.named_data import OWNER_PREFIX
 from orch.sdk.client import api
+from orch.task.pasting import shell_word
 
 LOST_DATA: Final = {"input": "upload", "generation": "checkpoint or outputs", "resume": "checkpoint", "blob": "results"}
 MOST_SHOWN: Final = 5
@@ -145,8 +145,12 @@ def _lost_data(loss: responses.LostRecord) -> Item:
     return Item(text, ("operator", "backup", "restore", "-h"))
 
 
+def _line(call: Call, words: Sequence[str]) -> str:
+    return " ".join((call.program, *map(shell_word, words)))
+
+
 def _show(call: Call, items: Sequence[Item], total: int) -> None:
     for text, command in items:
-        call.say(f"{wrapped(' '.join(text.split()))}\n    {shlex.join((call.program, *command))}")
+        call.say(f"{wrapped(' '.join(text.split()))}\n    {_line(call, command)}")
     if total > len(items):
         call.say(f"and {total - len(items)} more")

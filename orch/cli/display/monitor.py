@@ -58,7 +58,7 @@ class _Follower:
             for title, reasons in placement_failures(evaluation["FailedTGAllocs"], "      "):
                 self._line(f"{title}\n{reasons}")
             if self._call.program != "nomad":
-                self._line(f"For reasons and suggestions: {self._call.program} eval status -explain {name}")
+                self._line(f"For reasons and suggestions: {self._call.command_for('eval status -explain', name)}")
             if evaluation["BlockedEval"]:
                 blocked = short(evaluation["BlockedEval"], self._verbose)
                 self._line(waiting_for_capacity(blocked))

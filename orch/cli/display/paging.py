@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import shlex
 from typing import Final, TypeVar
 
 from orch.cli.command import Call, option
 from orch.cli.display.shapes import shown
 from orch.sdk.client.request import Options, Request
+from orch.task.pasting import shell_command, shell_word
 
 T = TypeVar("T")
 
@@ -41,7 +41,6 @@ def read_page(call: Call, request: Request[T]) -> tuple[T, str]:
 def print_next_token(call: Call, token: str) -> None:
     """Print the command for the next page, if there is a next page."""
     if token:
-        given = [shlex.quote(f"-{name}={value}") for name, value in call.parsed.flags.items()
-                 if name in call.parsed.given and name not in ("page-token", "token")]  # fmt: skip
-        command = " ".join((call.program, call.name, *given, f"-page-token={token}", *call.args))
+        flags = {name: value for name, value in call.repeated_flags().items() if name != "page-token"}
+        command = shell_command(f"{call.program} {call.name} -page-token={shell_word(token)}", *call.args, **flags)
         call.say(f"\nThere are more results. For the next page:\n\n{command}")

@@ -45,6 +45,6 @@ def show_node(call: Call, node: responses.Node) -> None:
         call.title("Quarantine")
         call.say("\n".join(f"The node {line}" for line in lines))
         if node.get("Quarantine"):
-            call.say(f"After the repair: {call.program} node eligibility -enable {short(node['ID'])}")
+            call.say(f"After the repair: {call.command_for('node eligibility -enable', short(node['ID']))}")
         else:
             call.say("Health checks quarantine at most a tenth of a pool, and never its last eligible node.")

@@ -101,7 +101,7 @@ def follow(call: Call, job_id: str, namespace: str, *, waits: bool = False) -> i
     if status["Status"] == "stopped":
         raise Failure(f'Job "{job_id}" was stopped')
     if not status["Region"]:
-        call.say(f"The job starts when a region has capacity: {call.program} job status {job_id}")
+        call.say(f"The job starts when a region has capacity: {call.command_for('job status', job_id)}")
         return UNPLACED
     if not status["EvalID"]:
         raise Failure(f'Job "{job_id}" was not updated')
@@ -122,7 +122,7 @@ def _follow_rollout(call: Call, job_id: str, namespace: str) -> int:
     status = _watch(call, job_id, namespace, lambda now: now["Status"] in OVER, _progress)
     for row in status["Regions"]:
         if row["Status"] == "blocked" and status["Status"] == "failed":
-            unblock = f"{call.program} deployment unblock -region {row['Region']} {short(row['DeploymentID'])}"
+            unblock = call.command_for("deployment unblock", short(row["DeploymentID"]), region=row["Region"])
             call.say(f'To accept the new version in region "{row["Region"]}": {unblock}')
     names = [row["Region"] for row in status["Regions"]]
     if status["Coordinator"] not in names:

@@ -173,4 +173,4 @@ def _show_outputs(call: Call, job_id: str, outputs: Outputs) -> None:
         item = "" if file.item is None else f"  (item {file.item})"
         call.say(f"{'link' if file.is_link else size(file.size):>10}  {one_line(file.name)}{item}")
     amount = f"{'at least ' if outputs.is_reading else ''}{_files(outputs.file_count)} ({size(outputs.size)})"
-    call.say(f"To download {amount}: {call.program} job outputs {job_id}")
+    call.say(f"To download {amount}: {call.command_for('job outputs', job_id)}")

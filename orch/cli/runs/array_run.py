@@ -77,7 +77,7 @@ def follow_array(call: Call, job: JobHandle, settings: ProgramSettings) -> int:
         display.clear()
     top = outputs.local_top(call, job.id)
     if call.texts("output"):
-        with call.trying(f"Error: cannot download the outputs; try `{call.program} job outputs {job.id}`"):
+        with call.trying(f"Error: cannot download the outputs; try `{call.command_for('job outputs', job.id)}`"):
             outputs.download(call, job.id, top)
     published = [text.partition(":")[2].removesuffix(FRESH) for text in call.texts("publish")]
     if note := _left_note(job, top, [*call.texts("output"), *published, *filter(None, [call.text("checkpoint")])]):
@@ -86,11 +86,11 @@ def follow_array(call: Call, job: JobHandle, settings: ProgramSettings) -> int:
     if hint := hint_for(display.last_error, settings, Path.cwd()):
         call.warn(hint)
     if display.failed:
-        call.warn(f"`{call.program} job logs -item INDEX {job.id}` prints the log of an item")
+        call.warn(f"`{call.command_for('job logs -item INDEX', job.id)}` prints the log of an item")
     if unfinished:
         call.warn(f"{sweep.total - display.done} items did not finish: {unfinished}")
     if display.failed or unfinished:
-        call.warn(f"`{call.program} job retry {job.id}` runs the items without success again")
+        call.warn(f"`{call.command_for('job retry', job.id)}` runs the items without success again")
     else:
         name_published(call, job)
     return max(display.exit_code, job.outcome()["ExitCode"] or 1) if unfinished else display.exit_code

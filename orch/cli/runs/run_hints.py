@@ -8,6 +8,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
+from orch.task.pasting import shell_word
+
 TAIL_BYTES: Final = 16 << 10
 """How much of stderr is searched. A launcher such as torchrun prints a long report after the program's error."""
 _MISSING_MODULE: Final = re.compile(r"No module named '?([\w.]*\w)")
@@ -56,7 +58,7 @@ def _own_package_hint(name: str, settings: Mapping[str, object], places: list[Pa
         if is_package and has_module and not is_installed and place.is_relative_to(top):
             return (
                 f"The module {name} is uploaded, but not installed. "
-                f"To install the project, put `-pip {path}` before the program"
+                f"To install the project, put `-pip {shell_word(path)}` before the program"
             )
     return ""
 
@@ -64,7 +66,7 @@ def _own_package_hint(name: str, settings: Mapping[str, object], places: list[Pa
 def _root_hint(subject: str, top: Path, directory: Path) -> str:
     return (
         f"{subject} is outside this directory, and was not uploaded. "
-        f"To upload the project, put `-root {os.path.relpath(top, directory)}` before the program"
+        f"To upload the project, put `-root {shell_word(os.path.relpath(top, directory))}` before the program"
     )
 
 

@@ -6,7 +6,6 @@ from __future__ import annotations
 
 import os
 import re
-import shlex
 import shutil
 from collections.abc import Sequence
 from contextlib import suppress
@@ -19,6 +18,7 @@ from orch.cli.commands.job import run as job_run
 from orch.cli.failure import Failure
 from orch.cli.flags import Flag, divide
 from orch.cli.runs.run_flags import ARRAY_FLAGS, PROGRAM_FLAGS, RUN_FLAGS
+from orch.task.pasting import shell_command
 
 FLAGS: Final = (
     *RUN_FLAGS,
@@ -72,7 +72,7 @@ def check_program(words: Sequence[str]) -> None:
     word = words[0]
     if is_script(word):
         return
-    as_job = f"If it is a job file, use `orch job run {shlex.quote(word)}`"
+    as_job = f"If it is a job file, use `{shell_command('orch job run', word)}`"
     if os.path.isfile(word) and _submits_itself(Path(word)):
         raise Failure(f"Error: the #! line of {word} would submit the file again from inside its run. {as_job}")
     if shutil.which(word) or (os.path.isfile(word) and _is_runnable(Path(word))):

@@ -195,10 +195,10 @@ def _why_unfit(call: Call, job: JobHandle) -> str:
     shortage = ""
     with suppress(Forbidden):
         shortage = run_fit.shortage(job._get(), api.get_nodes(resources=True).send(job.client))
-    reason = f"it {shortage}" if shortage else f"`{call.program} job status {job.id}` says why"
+    reason = f"it {shortage}" if shortage else f"`{call.command_for('job status', job.id)}` says why"
     return (
         f"The run cannot fit the cluster: {reason}. "
-        f"The run stays queued until suitable nodes join; `{call.program} stop {job.id}` stops it"
+        f"The run stays queued until suitable nodes join; `{call.command_for('stop', job.id)}` stops it"
     )
 
 

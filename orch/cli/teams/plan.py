@@ -15,6 +15,7 @@ from orch.model.spec.canonicalize import DEFAULT_PRIORITY
 from orch.model.values import DEFAULT_NODE_POOL
 from orch.sdk.client import api
 from orch.sdk.client.request import Request
+from orch.task.pasting import shell_command
 
 Document: TypeAlias = Mapping[str, Any]
 
@@ -117,7 +118,7 @@ def plan_team(team: Team, present: Present) -> list[Step]:
         note = f"with {default_disk} MiB of disk, {DISK_PERCENT} % of the current nodes' disk; -disk changes that limit"
         quota_step = quota_step._replace(subject=f"{quota_step.subject}, {note}")
     if is_new and present.quota is not None and present.quota["Limits"]:
-        note = f"whose earlier limits apply to the new team: see `orch quota status {quota['Name']}`"
+        note = f"whose earlier limits apply to the new team: see `{shell_command('orch quota status', quota['Name'])}`"
         quota_step = quota_step._replace(subject=f"{quota_step.subject}, {note}")
     namespace, guards = _namespace(team, present)
     namespace_step = _step("namespace", namespace, present.namespace, api.put_namespace(namespace))

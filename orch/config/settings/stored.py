@@ -17,6 +17,7 @@ from orch.config.files.layers import SERVER_OPTION, Setting
 from orch.formats.settings.retired import RETIRED_SERVER_OPTIONS
 from orch.model.errors import StorageError
 from orch.model.record import Record
+from orch.task.pasting import shell_word
 
 SETTINGS_FILE: Final = "settings.json"
 POINTERS: Final = ".local/state/orch"
@@ -77,7 +78,9 @@ def remember_data_dir(label: str, data_dir: str) -> str:
         file.parent.mkdir(parents=True, exist_ok=True)
         write_file(file, os.fsencode(data_dir) + b"\n")
     except (OSError, RuntimeError) as error:
-        return f"host {label} cannot remember its data directory ({error}); always pass -data-dir {data_dir}"
+        return (
+            f"host {label} cannot remember its data directory ({error}); always pass -data-dir {shell_word(data_dir)}"
+        )
     return ""
 
 

@@ -20,6 +20,7 @@ from orch.model.lang.quoting import quoted
 from orch.model.responses.write_responses import JobRegisterResponse, WriteResponse
 from orch.model.scheduling.deployment import PAUSED, RUNNING, TRIAL_INTERRUPTED, DeploymentStatusUpdate
 from orch.model.serving.endpoints import EndpointToken, EndpointTokenCreate, EndpointTokenDelete
+from orch.task.pasting import shell_command
 
 MAX_TOKENS: Final = 10_000
 """Of one endpoint."""
@@ -73,7 +74,10 @@ class RevokeEndpointToken(JobOperation[WriteResponse]):
         find_endpoint(snapshot, self.namespace, self.job_id)
         tokens = snapshot.endpoint_tokens(self.namespace, self.job_id)
         if not (records := [record_of(token) for token in tokens if token.name == self.name]):
-            raise NotFound(f"the endpoint has no token {quoted(self.name)}: see `orch endpoint status {self.job_id}`")
+            raise NotFound(
+                f"the endpoint has no token {quoted(self.name)}: "
+                f"see `{shell_command('orch endpoint status', self.job_id)}`"
+            )
         deletion = EndpointTokenDelete(namespace=self.namespace, job_id=self.job_id, name=self.name)
         return write(deletion, *commands_to_store(snapshot, records, now=context.now))
 

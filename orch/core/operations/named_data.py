@@ -24,6 +24,7 @@ from orch.model.run_data.named_data import (
     DataVersionsDelete,
 )
 from orch.model.runs.kinds import commit_of
+from orch.task.pasting import shell_word
 
 MAX_TAGS: Final = 1000
 """Of one name."""
@@ -112,7 +113,8 @@ class DeleteData(Operation[WriteResponse]):
         numbers = name.numbers
         if bool(ref.number or ref.tag) == self.all_versions:
             raise BadRequest(
-                f"name either one version, such as {ref.name}@{numbers[-1]}, or all versions with `-all {ref.name}`"
+                f"name either one version, such as {ref.name}@{numbers[-1]}, "
+                f"or all versions with `-all {shell_word(ref.name)}`"
             )
         if not self.all_versions:
             numbers = (named_data.find_version(snapshot, self.namespace, ref).number,)
@@ -120,7 +122,7 @@ class DeleteData(Operation[WriteResponse]):
             found = short_list([f'{ref.name}@{number} has the tag "{tag}"' for tag, number in tagged])
             raise Conflict(
                 f"{found}, and a tagged version cannot be deleted: move each tag, or remove it as in "
-                f"`orch data tag -delete {ref.name} {tagged[0][0]}`"
+                f"`orch data tag -delete {shell_word(ref.name)} {shell_word(tagged[0][0])}`"
             )
         return write(DataVersionsDelete(namespace=self.namespace, name=ref.name, numbers=numbers))
 

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from orch.core.state.snapshot import Snapshot
 from orch.model.errors import Conflict
 from orch.model.regions.federation import Region, RegionServer
+from orch.task.pasting import shell_command
 
 Records = Mapping[str, Region]
 
@@ -86,7 +87,8 @@ def _united(ours: Records, theirs: Records, joining: tuple[str, str]) -> Iterato
         if not (is_same or low.has_left or high.has_left):
             raise Conflict(
                 f'duplicate region name "{name}": two different clusters have this name. Start each cluster with its '
-                f"own -region, or remove a cluster that no longer exists with `orch server force-leave {name}`"
+                "own -region, "
+                f"or remove a cluster that no longer exists with `{shell_command('orch server force-leave', name)}`"
             )
         if high.has_left and not low.has_left and (name in joining or not is_same):
             yield replace(low, generation=high.generation + 1)

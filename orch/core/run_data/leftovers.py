@@ -19,6 +19,7 @@ from orch.core.run_data.data_trees import root_of_output, subtree
 from orch.core.run_data.manifest import Entry, Kind, Manifest
 from orch.core.run_data.tree import Baseline, Listing, Paths, Status, ancestors, is_within, listed, shown
 from orch.model.run_data.data_refs import FRESH
+from orch.task.pasting import shell_word
 
 
 class Start(msgspec.Struct, frozen=True, kw_only=True):
@@ -95,7 +96,7 @@ def warning_of(name: str, root: bytes, version: Manifest, *, has_checkpoint: boo
     if not findings:
         return ""
     if root.startswith(b"local/code/"):  # the directory of `orch run`
-        advice = f"use -publish {name}:{shown(root)}{FRESH}"
+        advice = f"use -publish {shell_word(f'{name}:{shown(root)}{FRESH}')}"
     else:
         advice = f'add fresh = ["{shown(root)}"] beside publish'
     return f"{name} also gets {'; and '.join(findings)}. To leave them out, {advice}"

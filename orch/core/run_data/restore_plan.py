@@ -15,6 +15,7 @@ from orch.core.run_data.saves import has_save_name
 from orch.core.run_data.tree import Paths, is_within, listed, shown
 from orch.model.run_data.generations import by_preference, generation_id, parts_of, torn_first_save
 from orch.model.run_data.stored import Generation
+from orch.task.pasting import shell_word
 
 
 class RestorePlan(NamedTuple):
@@ -87,7 +88,7 @@ def warning_of_added_uploads(added: Iterable[Entry], paths: Paths) -> str:
     root = next(root for root in paths.roots if is_within(saves[0], [root]))
     return (
         "Warning: the resumed checkpoint is mixed with uploaded files that the earlier run did not have: "
-        f"{listed(saves)}. `-exclude {shown(root)}` omits them"
+        f"{listed(saves)}. `-exclude {shell_word(shown(root))}` omits them"
     )
 
 

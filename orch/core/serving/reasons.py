@@ -13,6 +13,7 @@ from orch.model.jobs.job import Job
 from orch.model.jobs.releases import releases_of
 from orch.model.scheduling.deployment import FAILED as DEPLOYMENT_FAILED
 from orch.model.spec.files.durations import format_duration
+from orch.task.pasting import shell_command
 
 
 def state_name(job: Job, replicas: Replicas) -> str:
@@ -50,7 +51,7 @@ def sickness(job: Job, replicas: Replicas) -> str:
         return text
     return (
         f"{text}; they count towards the maximum of {job.endpoint.max_replicas}, so no further substitute starts: "
-        f"run `orch job restart {job.id}`, or raise the maximum with `orch endpoint scale`"
+        f"run `{shell_command('orch job restart', job.id)}`, or raise the maximum with `orch endpoint scale`"
     )
 
 
@@ -65,7 +66,10 @@ def release_failure(state: Snapshot, job: Job, replicas: Replicas) -> str:
     release = releases_of(job, state.job_versions(job.namespace, job.id))[0]
     if release.is_stable or not release.includes(deployment.job_version, deployment.job_create_index):
         return ""
-    return f"the last deployment has failed ({deployment.status_description}): see `orch job status {job.id}`"
+    return (
+        f"the last deployment has failed ({deployment.status_description}): "
+        f"see `{shell_command('orch job status', job.id)}`"
+    )
 
 
 def _reasons(state: Snapshot, job: Job, replicas: Replicas) -> Iterator[str]:
@@ -74,7 +78,7 @@ def _reasons(state: Snapshot, job: Job, replicas: Replicas) -> Iterator[str]:
     if replicas.healthy:
         yield f"each ready replica has {job.endpoint.concurrency} open request(s) (concurrency)"
     if state.job_hold(job.namespace, job.id) is not None:
-        yield f"the job is held: see `orch job status {job.id}`"
+        yield f"the job is held: see `{shell_command('orch job status', job.id)}`"
     yield from filter(None, (sickness(job, replicas), lack_of_room(state, job)))
     draining = next(filter(is_draining, allocs), None)
     if draining is not None and not replicas.healthy:
@@ -88,7 +92,10 @@ def _reasons(state: Snapshot, job: Job, replicas: Replicas) -> Iterator[str]:
     elif allocs and not replicas.healthy:
         newest = max(allocs, key=lambda alloc: alloc.create_index)
         if newest.client_status == FAILED:
-            yield f"replica {newest.id[:8]} has failed, and will be replaced: see `orch alloc logs {newest.id[:8]}`"
+            yield (
+                f"replica {newest.id[:8]} has failed, and will be replaced: "
+                f"see `{shell_command('orch alloc logs', newest.id[:8])}`"
+            )
 
 
 def _start_up(replica: Allocation, check: str) -> str:

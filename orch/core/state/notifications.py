@@ -21,7 +21,8 @@ from orch.model.errors import NotFound
 from orch.model.jobs.job import DEAD, Job
 from orch.model.jobs.job_history import HistoryLoss, JobHistory
 from orch.model.jobs.webhook import MAX_BACKLOG, MAX_MESSAGE, MAX_RECENT, Notification, webhooks_for
-from orch.model.values import DEFAULT_NAMESPACE, SECOND
+from orch.model.values import SECOND
+from orch.task.pasting import job_command
 
 
 def upsert_webhook(command: WebhookUpsert, view: Snapshot, *, into: Tables) -> None:
@@ -85,11 +86,15 @@ def notify(view: Snapshot, start: int, *, into: Tables) -> None:
         _enqueue(job, notice, max(time, job.submit_time), view, into=into)
 
 
+def keep_command(row: JobHistory) -> str:
+    return job_command("orch job keep", row.job_id, row.namespace)
+
+
 def notify_of_expiry(row: JobHistory, expiry: int, now: int, view: Snapshot, *, into: Tables) -> None:
     """Tell a collected job's webhooks when its result may be evicted."""
-    scope = "" if row.namespace == DEFAULT_NAMESPACE else f"-namespace {row.namespace} "
+    keeping = view.rule(keep_command)(row)
     moment = datetime.fromtimestamp(expiry // SECOND, UTC).isoformat()
-    message = f"its outputs and checkpoint may be evicted from {moment}; `orch job keep {scope}{row.job_id}` keeps them"
+    message = f"its outputs and checkpoint may be evicted from {moment}; `{keeping}` keeps them"
     _tell(row.webhooks, _result_notice(row, "expiring", "expiry", message), view.index, now, view, into=into)
 
 

@@ -33,6 +33,7 @@ from orch.model.errors import NotFound
 from orch.model.record import Record
 from orch.model.run_data.stored import Generation, Origin, Part, is_restorable
 from orch.model.values import HOUR, MINUTE
+from orch.task.pasting import shell_command
 
 KEPT_AGES: Final = (10 * MINUTE, HOUR, 24 * HOUR)
 """The oldest good generation within each of these times before the newest good generation stays."""
@@ -108,7 +109,10 @@ def find_generation(generations: Iterable[Generation], wanted: str, job_id: str)
 
 
 def unknown_generation(wanted: str, job_id: str) -> NotFound:
-    return NotFound(f"job {job_id!r} has no generation {wanted!r:.100}: `orch job generations {job_id}` lists them")
+    return NotFound(
+        f"job {job_id!r} has no generation {wanted!r:.100}: "
+        f"`{shell_command('orch job generations', job_id)}` lists them"
+    )
 
 
 def as_complete(generation: Generation) -> list[Part]:
@@ -239,7 +243,8 @@ def torn_first_save(generations: Sequence[Generation], inherited: Generation = (
     newest = choices[0]
     return (
         f"The newest files are not restored, because {suspicion_of(newest)}. No earlier save is stored, so the "
-        f"task starts from its upload; `orch job generations {newest[0].job_id}` lists the stored files"
+        "task starts from its upload; "
+        f"`{shell_command('orch job generations', newest[0].job_id)}` lists the stored files"
     )
 
 
@@ -274,7 +279,7 @@ def passed_over(generations: Sequence[Generation], chosen: Generation) -> list[s
         return []
     return [
         f"The newest files are not restored, because {reason}. The task starts from generation "
-        f"{generation_id(chosen)}; `orch job generations {newest[0].job_id}` lists all"
+        f"{generation_id(chosen)}; `{shell_command('orch job generations', newest[0].job_id)}` lists all"
     ]
 
 

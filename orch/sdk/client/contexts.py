@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Final, final
 
 from orch.model.errors import BadRequest, NotFound
+from orch.task.pasting import shell_command
 
 NAME: Final = re.compile(r"[A-Za-z0-9-]{1,128}")
 NONE: Final = "none"
@@ -105,7 +106,7 @@ class Contexts:
         except (OSError, ValueError, TypeError, RecursionError) as error:
             raise BadRequest(
                 f'cannot read the context "{name}" in {directory}: {error}. Repair its files, or run '
-                f"`orch context remove {name}` and add its invitation again"
+                f"`{shell_command('orch context remove', name)}` and add its invitation again"
             ) from None
 
     def save(self, name: str, context: Context) -> None:

@@ -33,6 +33,7 @@ from orch.sdk.launch.retries import patiently
 from orch.sdk.launch.settings.nearest_names import suggesting_names
 from orch.sdk.launch.transfers import OUTAGE_SECONDS, listed, open_store, parents
 from orch.sdk.launch.uploads.data_upload import DataUpload
+from orch.task.pasting import shell_command
 
 log: Final = logging.getLogger("orch.sdk")
 
@@ -235,7 +236,10 @@ def _output_files(client: Client, name: str, output: OutputRef) -> tuple[manifes
         raise BadRequest(f"name the job's last output, without @{output.commit_index}")
     with open_store(client, (client.namespace or "default", output.job_id), OUTAGE_SECONDS) as remote:
         if not (generations := remote.describe().generations):
-            raise NotFound(f'job "{output.job_id}" has stored no outputs: see `orch job outputs -list {output.job_id}`')
+            raise NotFound(
+                f'job "{output.job_id}" has stored no outputs: '
+                f"see `{shell_command('orch job outputs -list', output.job_id)}`"
+            )
         files, warning = named_afterwards(name, read_generation(remote, generations[0]), output.output)
     if not any(entry.size for entry in files.stored_entries):
         raise BadRequest(f"{output} has no data")

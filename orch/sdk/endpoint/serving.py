@@ -27,6 +27,7 @@ from orch.sdk.jobs.progress import OVER, Progress, failure_of, last_error
 from orch.sdk.launch.retries import patiently
 from orch.sdk.launch.settings.serve_options import ServeOptions
 from orch.sdk.runs import script_words, submit_run
+from orch.task.pasting import shell_command
 from orch.task.plan import Plan
 
 log: Final = logging.getLogger("orch.sdk")
@@ -79,7 +80,9 @@ def _existing(client: Client, namespace: str, name: str) -> responses.Job | None
     except NotFound:
         return None
     if not _block(job):
-        raise Conflict(f"job {name!r} is no endpoint: choose another name, or run `orch job stop -purge {name}`")
+        raise Conflict(
+            f"job {name!r} is no endpoint: choose another name, or run `{shell_command('orch job stop -purge', name)}`"
+        )
     return job
 
 
@@ -213,5 +216,7 @@ def _failure(job: JobHandle, deployment: responses.Deployment) -> str:
             if tail := log_tail(job.client, (culprit["ID"], "main"), kind):
                 lines += [f"the end of its {kind}:", tail]
     if current["Version"] == deployment["JobVersion"]:
-        lines.append(f"The job keeps trying until the next release, or until `orch job stop {job.id}`")
+        lines.append(
+            f"The job keeps trying until the next release, or until `{shell_command('orch job stop', job.id)}`"
+        )
     return "\n".join(lines)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -13,6 +12,7 @@ from orch.sdk.client import api
 from orch.sdk.client.sync_client import Client
 from orch.sdk.jobs.logs import log_tail
 from orch.sdk.jobs.progress import Progress, failing_task, last_error, status_of, why_unplaced
+from orch.task.pasting import job_command
 
 
 class Identified(Protocol):
@@ -32,9 +32,7 @@ class Described(Identified, Protocol):
 
 def command_for(job: Identified, *words: str) -> str:
     """The command line that acts on the job."""
-    scope = ["-region", job.client.region] * bool(job.client.region)
-    scope += ["-namespace", job.namespace] * (job.namespace not in ("", "*", "default"))
-    return shlex.join(("orch", *words, *scope, job.id))
+    return job_command(" ".join(("orch", *words)), job.id, job.namespace, job.client.region)
 
 
 def state_text(job: Described, progress: Progress) -> str:

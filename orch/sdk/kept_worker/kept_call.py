@@ -22,6 +22,7 @@ from orch.sdk.jobs.handle import JobHandle
 from orch.sdk.jobs.interrupts import Interruptible
 from orch.sdk.jobs.job_text import command_for
 from orch.sdk.launch.retries import RETRY_SECONDS
+from orch.task.pasting import shell_command
 
 
 @final
@@ -154,7 +155,8 @@ class KeptCall(JobHandle[R]):
         """Cancel this call. The worker stays for the other calls."""
         if purge:
             raise BadRequest(
-                f"job {self.id!r} has the results of other calls too: purge it with `orch job stop -purge {self.id}`"
+                f"job {self.id!r} has the results of other calls too: "
+                f"purge it with `{shell_command('orch job stop -purge', self.id)}`"
             )
         self.cancel_items(self.position)
 

@@ -15,6 +15,7 @@ from orch.common.limits.deadlines import PathHangs, within_deadline
 from orch.model.errors import UserError
 from orch.model.options.server import TLS_CA_FILE, TLS_CERT_FILE, TLS_KEY_FILE
 from orch.server.options import is_tls_on
+from orch.task.pasting import shell_word
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +58,7 @@ def read_credentials(settings: Mapping[str, object]) -> Credentials | None:
         raise UserError(
             f'the certificate of region "{region}" lacks the name {prefix}nomad; its names are '
             f"{', '.join(dns_names(certificate)) or 'empty'}. Issue a certificate with "
-            f"`orch tls cert create -server -region {region}`"
+            f"`orch tls cert create -server -region {shell_word(region)}`"
         )
     return Credentials(cert, key, ca, domains[0], certificate.not_valid_after_utc)
 
@@ -67,7 +68,7 @@ def check_expiry(credentials: Credentials | None, region: str) -> None:
     if credentials is not None and credentials.expires < datetime.datetime.now(datetime.UTC):
         raise UserError(
             f'the certificate of region "{region}" expired on {credentials.expires:%Y-%m-%d %H:%M} UTC. Replace '
-            f"tls.cert_file with a certificate from `orch tls cert create -server -region {region}`"
+            f"tls.cert_file with a certificate from `orch tls cert create -server -region {shell_word(region)}`"
         )
 
 

@@ -53,6 +53,7 @@ from orch.server.run_data.ownership import Ownership
 from orch.server.run_data.restores import Restores
 from orch.server.run_data.upkeep import Upkeep
 from orch.server.run_data.voter_changes import VoterChanges
+from orch.task.pasting import shell_command
 
 ROUND_SECONDS = 20.0
 
@@ -225,7 +226,9 @@ class RunDataStore:
             content = Content(size=len(source.encode()), inline=source.encode())
             records += (DataRecord(name=RESUME_AFTER, content=content, is_upload=True),)
         if not records:
-            raise NotFound(f"job {source!r} has no stored checkpoint; `orch job status {source}` shows the job")
+            raise NotFound(
+                f"job {source!r} has no stored checkpoint; `{shell_command('orch job status', source)}` shows the job"
+            )
         try:
             await self._host.call_leader(protocol.COMMIT, protocol.Commit(job=job, records=records))
         except ChunksMissing:

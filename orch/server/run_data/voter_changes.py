@@ -22,6 +22,7 @@ from orch.server.run_data.copies import Copies
 from orch.server.run_data.durability import Durability, size_text
 from orch.server.run_data.host import Host, Workers
 from orch.server.run_data.tours import all_on_disks
+from orch.task.pasting import shell_word
 
 log: Final = logging.getLogger("orch.rundata")
 
@@ -111,7 +112,7 @@ class VoterChanges:
         if not accepts_loss:
             raise Conflict(
                 f"{problem}: {suggestion}, and repeat the command. If its disk is gone for good, "
-                f"`orch operator raft remove-peer -force -peer-id={leaving}` gives up the data"
+                f"`orch operator raft remove-peer -force -peer-id={shell_word(leaving)}` gives up the data"
             )
         log.warning("%s, which is given up", problem)
         self._copies.lost.update((chunk.key, chunk) for chunk in unknown)  # otherwise commits would rely on the members

@@ -15,6 +15,7 @@ import sys
 assert sys.platform != "win32"
 
 from ..node_api import Rejected  # noqa: E402
+from ..pasting import shell_command  # noqa: E402
 from .claims import Claims, exit_on_faulty_disk  # noqa: E402
 from .outcomes import Outcomes  # noqa: E402
 from .process import ERROR, RESULT, UNUSABLE, CallProcess  # noqa: E402
@@ -111,7 +112,7 @@ class Worker:
         self._process.close(self._exit_seconds)
         if not self._claims.has_errors:
             return 0
-        logs = f"orch job logs -stderr {os.environ.get('NOMAD_JOB_ID')}"
+        logs = shell_command("orch job logs -stderr", os.environ.get("NOMAD_JOB_ID"))
         print(f"some calls have failed, on this or other workers: see `{logs}`", file=sys.stderr)
         return 1
 

@@ -24,6 +24,7 @@ assert sys.platform != "win32"
 
 from ..calls.claims import Claims, exit_on_faulty_disk  # noqa: E402
 from ..node_api import Rejected, ask_node  # noqa: E402
+from ..pasting import shell_command  # noqa: E402
 from ..plan import Plan  # noqa: E402
 from . import item_plan  # noqa: E402
 from .item_outcomes import ItemOutcomes, Part  # noqa: E402
@@ -79,7 +80,7 @@ class ItemWorker:
             return SIGNALLED + stops[0]
         if not self._claims.has_errors:
             return 0
-        listing = f"orch job items -failed {os.environ.get('NOMAD_JOB_ID')}"
+        listing = shell_command("orch job items -failed", os.environ.get("NOMAD_JOB_ID"))
         print(f"some items have failed, on this or other workers: see `{listing}`", file=sys.stderr)
         return item_plan.SOME_FAILED
 

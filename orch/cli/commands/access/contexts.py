@@ -16,6 +16,7 @@ from orch.model.errors import BadRequest, Forbidden, NotFound, OrchError
 from orch.sdk.client import api
 from orch.sdk.client.contexts import NONE, Context, Contexts, check_name
 from orch.sdk.client.settings import Settings, is_same_address, resolve
+from orch.task.pasting import shell_command
 
 CHECK_SECONDS: Final = 10
 OVERRIDES: Final = ("ADDR", "TOKEN", "NAMESPACE", "REGION", "CACERT", "CAPATH", "CLIENT_CERT", "TLS_SERVER_NAME")
@@ -54,7 +55,7 @@ def add(call: Call) -> None:
     contexts.use(name)
     call.say(f"Now using {summary}")
     if previous not in ("", name):
-        call.say(f"`{call.program} context use {previous}` switches back.")
+        call.say(f"`{shell_command(f'{call.program} context use', previous)}` switches back.")
     warn_of_overrides(call)
 
 

@@ -32,6 +32,7 @@ from orch.sdk.client import api
 from orch.sdk.client.base import Caller
 from orch.sdk.client.contexts import Context, Contexts
 from orch.sdk.client.request import Request
+from orch.task.pasting import shell_word
 
 T = TypeVar("T")
 
@@ -91,7 +92,7 @@ def create(call: Call) -> None:
     if namespace is None and nodes and not team.unisolated:
         _warn_of_nodes(call, team, nodes[:SAMPLED_NODES])
     if not call.on("dry-run"):
-        call.say(f"Invite a member with `{call.program} team invite {team.name} NAME > invite.orch`.")
+        call.say(f"Invite a member with `{call.program} team invite {shell_word(team.name)} NAME > invite.orch`.")
 
 
 @command(
@@ -119,7 +120,7 @@ def invite(call: Call) -> None:
         tokens = plan.invitations(team, call.send(api.get_acl_tokens()), member)
         policy = _find(call, api.get_acl_policy(policy_name(team)))
         if not plan.exists(team, _find(call, api.get_namespace(team)), policy):
-            raise Failure(f'There is no team "{team}": create it with `{call.program} team create {team}`')
+            raise Failure(f'There is no team "{team}": create it with `{call.command_for("team create", team)}`')
         tokens = [call.send(api.get_acl_token(token["AccessorID"])) for token in tokens]
     token = next((token for token in tokens if _is_reusable(token, ttl if call.text("ttl") else 0)), None)
     context = _connection(call, config, days=math.ceil(max(ttl, _ttl_of(token or {})) / DAY))

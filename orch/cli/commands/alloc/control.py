@@ -83,4 +83,6 @@ def checks(call: Call) -> None:
         facts += [("Mode", one["Mode"]), ("Timestamp", moment(one["Timestamp"] * 10**9) or "N/A")]
         call.say(pairs([*facts, ("Output", one["Output"])]) + "\n")
     if not results and call.program != "nomad":
-        call.say(f"Consul runs its own checks; `{call.program} alloc status {alloc['ID'][:8]}` shows those that fail.")
+        call.say(
+            f"Consul runs its own checks; `{call.command_for('alloc status', alloc['ID'][:8])}` shows those that fail."
+        )

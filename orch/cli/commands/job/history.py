@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from shlex import quote
-
 from orch.cli.command import JSON, TEMPLATE, Call, command, option, switch
 from orch.cli.display.job_diff import job_diff
 from orch.cli.display.render import as_json, moment, pairs
@@ -11,6 +9,7 @@ from orch.cli.failure import Failure
 from orch.cli.lookup import find_job
 from orch.model import responses
 from orch.sdk.client import api
+from orch.task.pasting import shell_word
 
 
 @command(
@@ -118,13 +117,12 @@ def _source(call: Call, job_id: str, namespace: str, version: int) -> None:
     found = call.send(api.get_job_submission(job_id, namespace=namespace, version=version))
     call.stdout.write_exact(found["Source"] + "\n")
     if call.on("with-vars"):
-        given = [f"{name}={value}" for name, value in sorted((found["VariableFlags"] or {}).items())]
-        given += [line.strip() for line in (found["Variables"] or "").splitlines() if line.strip()]
-        flags = "".join(f"-var {quote(one)} " for one in given)
-        call.warn(
-            f"\nTo resubmit with the same variables:\n\n$ {call.program} job inspect -namespace {namespace} -hcl "
-            f"{job_id} |\n    {call.program} job run -namespace {namespace} {flags}-\n"
-        )
+        given = tuple(f"{name}={value}" for name, value in sorted((found["VariableFlags"] or {}).items()))
+        source = call.command_for("job inspect -hcl", job_id, namespace=namespace, version=version)
+        submission = call.command_for("job run", namespace=namespace, var=given)
+        if variables := found["Variables"]:  # a file's text, whose values -var would read differently
+            submission += f" -var-file <(printf %s {shell_word(variables)})"
+        call.warn(f"\nTo resubmit with the same variables:\n\n$ {source} |\n    {submission} -\n")
 
 
 @command(

@@ -50,7 +50,7 @@ def cancel(call: Call) -> None:
     """
     if len(call.args) < 2:
         raise call.usage_error(
-            f"Name the items, such as 7 or 1,3,10-20. `{call.program} cancel {call.args[0]}` stops the whole job"
+            f"Name the items, such as 7 or 1,3,10-20. `{call.command_for('cancel', call.args[0])}` stops the whole job"
         )
     job = _handle(call)
     if count := len(job.cancel_items(call.args[1])):
@@ -74,7 +74,7 @@ def retry(call: Call) -> None:
     except TypeError as error:
         raise Failure(f"Error: {error}") from None
     if job.eval_id:
-        call.say(f'Retrying job "{job.id}"; `{call.program} job logs -f {job.id}` follows it')
+        call.say(f'Retrying job "{job.id}"; `{call.command_for("job logs -f", job.id)}` follows it')
     else:
         call.say(f'Job "{job.id}" has nothing to retry')
 
@@ -90,8 +90,9 @@ def print_log(call: Call, kinds: Sequence[str]) -> None:
     item = next((item for item in job._item_reader().finished() if item.index == int(index)), None)
     if item is None:
         raise Failure(
-            f'Job "{job.id}" has no finished item {index}. `{call.program} job items {job.id}` lists the finished '
-            f"items. If the item exists and has started, `{call.program} job logs {job.id}` has its lines, "
+            f'Job "{job.id}" has no finished item {index}. '
+            f"`{call.command_for('job items', job.id)}` lists the finished "
+            f"items. If the item exists and has started, `{call.command_for('job logs', job.id)}` has its lines, "
             f"after [item {index}]"
         )
     for kind in kinds:

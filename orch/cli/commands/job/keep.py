@@ -8,6 +8,7 @@ from orch.cli.command import Call, command, switch
 from orch.cli.display.render import moment
 from orch.cli.lookup import find_job
 from orch.model.errors import OrchError
+from orch.task.pasting import job_command
 
 
 @command("[options] <job>", switch("undo", "Let the limits of history apply to the job again."), takes=(1, 1))
@@ -39,8 +40,8 @@ def expiry_fields(call: Call, job_id: str, namespace: str) -> list[tuple[str, ob
     if expiry.get("IsKept"):
         fields.append(("Result Expires", "never (kept)"))
     elif time := expiry.get("Time"):
-        scope = "" if namespace == "default" else f"-namespace {namespace} "
-        fields.append(("Result Expires", f"from {moment(time)}; `orch job keep {scope}{job_id}` prevents that"))
+        keeping = job_command("orch job keep", job_id, namespace)
+        fields.append(("Result Expires", f"from {moment(time)}; `{keeping}` prevents that"))
     elif expiry.get("IsStored"):
         fields.append(("Result Expires", "only at the namespace's limit, or in a full store"))
     if eviction := expiry.get("Eviction"):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import shlex
 import threading
 import time
 from collections import Counter
@@ -87,11 +86,11 @@ def print_logs(call: Call, *, task: str, is_plain: bool = False, is_tail: bool =
             streams.omit_prefixes()
     streams.run(follows=call.on("f"))
     if streams.problem and _only_launches_jobs(job):
-        launches = shlex.quote(f"{job_id}/*")
-        raise Failure(f'Job "{job_id}" only launches other jobs: `orch logs {launches}` prints the newest job\'s logs')
+        launches = call.command_for("logs", f"{job_id}/*")
+        raise Failure(f'Job "{job_id}" only launches other jobs: `{launches}` prints the newest job\'s logs')
     if streams.problem:
         may_start = is_plain and job["Status"] == "pending" and not call.on("f")
-        raise Failure(streams.problem + f". `{call.program} logs -f {job_id}` waits for the job" * may_start)
+        raise Failure(streams.problem + f". `{call.command_for('logs -f', job_id)}` waits for the job" * may_start)
 
 
 def _only_launches_jobs(job: responses.Job) -> bool:

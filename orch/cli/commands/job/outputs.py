@@ -78,11 +78,9 @@ def take_files(call: Call, *, with_edits: bool = False) -> None:
         if note := done.stored.left_note:
             call.warn(note)
     if not has_files and _is_queued(call, job_id):
-        from orch.cli.commands.ls import ls_line  # `orch run` does without the modules of the listing
-
         raise Failure(
             f'Job "{job_id}" has stored no {"checkpoint" if checkpoint else "outputs"}, because the job has not '
-            f"started. `{ls_line(call, job_id)}` says why the job waits"
+            f"started. `{call.command_for('ls', job_id)}` says why the job waits"
         )
     if checkpoint and not has_files:
         raise Failure(f'Job "{job_id}" has stored no checkpoint')

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import Final
 
-from orch.cli.command import TEMPLATE, Call, command, filled, switch
+from orch.cli.command import COMMON, TEMPLATE, Call, command, filled, switch
 from orch.cli.commands.job.run import from_now
 from orch.cli.display.explanation import explanation
 from orch.cli.display.job_diff import job_diff
@@ -17,6 +17,7 @@ from orch.cli.failure import Failure
 from orch.cli.files.jobfile import FLAGS, place_of, read_job, reject_unsafe
 from orch.model import responses
 from orch.sdk.client import api
+from orch.task.pasting import shell_command
 
 BROKEN: Final = 255
 """The exit code for an error, because 1 means that allocations would start or stop."""
@@ -24,7 +25,7 @@ MOST_LISTED: Final = 10
 _ADVICE: Final = """Job Modify Index: {index}
 To apply this plan:
 
-{program} job run -check-index {index} {arguments}{path}
+{command}
 
 With -check-index, the submission is rejected if the job has changed since
 this plan was made."""
@@ -71,9 +72,11 @@ def plan(call: Call) -> int:
     if response["Annotations"] and (preempted := response["Annotations"]["PreemptedAllocs"]):
         call.say(call.colour("Preemptions:\n", "1;33"))
         call.say(_preemptions(preempted))
-    given = "".join(f'-{flag}="{value}" ' for flag in ("var", "var-file") for value in call.texts(flag))
+    shared = {flag.name for flag in (*COMMON, *FLAGS)}
+    given = {name: value for name, value in call.repeated_flags().items() if name in shared}
     index = response["JobModifyIndex"]
-    call.say(_ADVICE.format(index=index, program=call.program, arguments=given, path=call.args[0]))
+    submission = shell_command(f"{call.program} job run", call.args[0], check_index=index, **given)
+    call.say(_ADVICE.format(index=index, command=submission))
     return int(_changes(response))
 
 

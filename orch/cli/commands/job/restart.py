@@ -229,7 +229,9 @@ def _successor(call: Call, stopped: str, job: responses.Job) -> str:
     states = _watch(call, stopped, namespace)
     while not (found := next(states)).get("NextAllocation"):
         if is_settled:
-            raise Failure(f"it has stopped, but has no replacement; `{call.program} job status {job['ID']}` says why")
+            raise Failure(
+                f"it has stopped, but has no replacement; `{call.command_for('job status', job['ID'])}` says why"
+            )
         if found["ClientStatus"] not in OVER or _is_gang(job):  # a gang is placed when its last member has stopped
             continue
         if not is_evaluated:  # only an evaluation replaces the stopped allocation of a system job

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 import time
 from urllib.parse import quote
 
@@ -94,7 +93,7 @@ def _warn_of_finished_work(call: Call, job_id: str) -> None:
     if job["Status"] == "dead" and call.program != "nomad":
         call.warn(
             f'Warning: job "{job_id}" is unchanged and has finished, so nothing runs again. For a new run, change the '
-            f"job, or first run `{call.program} job stop -purge -namespace {job['Namespace']} {shlex.quote(job_id)}`."
+            f"job, or first run `{call.command_for('job stop -purge', job_id, namespace=job['Namespace'])}`."
         )
 
 

@@ -33,7 +33,7 @@ def stacks(call: Call) -> int:
     job = call.send(api.get_job(job_id))
     allocs = [one for one in call.send(api.get_job_allocations(job_id)) if one["ClientStatus"] == "running"]
     if not allocs:
-        raise Failure(f'Job "{job_id}" has no running allocation. `{call.program} job status {job_id}` says why.')
+        raise Failure(f'Job "{job_id}" has no running allocation. `{call.command_for("job status", job_id)}` says why.')
     is_gang = bool((job.get("Orch") or {}).get("Gang"))
     order = {group["Name"]: place for place, group in enumerate(job["TaskGroups"])}
     allocs.sort(key=lambda one: (order.get(one["TaskGroup"], len(order)), index_in(one["Name"]), one["ID"]))

@@ -341,7 +341,9 @@ def _failures(call: Call, evals: Sequence[responses.Evaluation]) -> None:
     for name, metrics in groups[:MOST_FAILED_GROUPS]:
         call.say(f'Task Group "{name}":\n{failure_reasons(metrics, "  ")}')
     if len(groups) > MOST_FAILED_GROUPS:
-        call.say(f"\nMore task groups failed to place. To list them all: {call.program} eval status {latest['ID']}")
+        call.say(
+            f"\nMore task groups failed to place. To list them all: {call.command_for('eval status', latest['ID'])}"
+        )
 
 
 def _later(call: Call, allocs: Sequence[responses.AllocationListStub], *, verbose: bool) -> None:

@@ -24,6 +24,7 @@ from orch.core.state.snapshot import Snapshot
 from orch.model.errors import SystemFailure, UserError
 from orch.model.regions import multiregion as states
 from orch.model.regions.multiregion import Leg, Message, RegionRollout, RegionRolloutUpsert, Report, Stamp
+from orch.task.pasting import shell_command
 
 BEGIN: Final = "multiregion.begin"
 OBSERVE: Final = "multiregion.observe"
@@ -91,7 +92,8 @@ def begin(snapshot: Snapshot, message: Message, context: Context) -> Outcome:
     )
     was_listed = () if part is None or part.state == states.STOPPED else part.regions
     warning = "\n".join(
-        f'Region "{region}" is no longer listed, and keeps its job: `orch job stop -region {region} {message.job_id}`'
+        f'Region "{region}" is no longer listed, and keeps its job: '
+        f"`{shell_command('orch job stop', message.job_id, region=region)}`"
         for region in was_listed
         if region not in message.regions
     )

@@ -51,6 +51,7 @@ from orch.model.run_data.named_data import (
 )
 from orch.model.run_data.stored import INPUT_NAME, DataRecord
 from orch.model.runs.kinds import commit_of, is_array
+from orch.task.pasting import shell_word
 
 MAX_WARNINGS: Final = 3
 """How many warnings a version keeps. Each allocation of a group may add a warning."""
@@ -123,7 +124,10 @@ def _in_use(version: DataVersion, users: list[Job]) -> Conflict:
     advice = "wait for these jobs, or stop them"
     other_teams = {job.namespace for job in users} - {version.namespace}
     if other_teams:
-        advice += f"; another team's jobs count until `orch data share -revoke {version.name} {min(other_teams)}`"
+        advice += (
+            "; another team's jobs count until "
+            f"`orch data share -revoke {shell_word(version.name)} {shell_word(min(other_teams))}`"
+        )
     return Conflict(f"{version.label} is in use by {jobs}: {advice}")
 
 

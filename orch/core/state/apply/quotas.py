@@ -10,6 +10,7 @@ from orch.core.state.snapshot import Snapshot
 from orch.core.state.tenants.quotas import namespaces_of
 from orch.model.command import QuotaSpecDelete, QuotaSpecUpsert
 from orch.model.errors import Conflict, NotFound
+from orch.task.pasting import shell_word
 
 
 def upsert_quotas(command: QuotaSpecUpsert, view: Snapshot, *, into: Tables) -> None:
@@ -26,6 +27,6 @@ def delete_quotas(command: QuotaSpecDelete, view: Snapshot, *, into: Tables) -> 
         if users := namespaces_of(view, name):
             raise Conflict(
                 f'quota "{name}" is in use by these namespaces: {", ".join(users)}. '
-                f'Detach it first, as in: orch namespace apply -quota "" {users[0]}'
+                f'Detach it first, as in: orch namespace apply -quota "" {shell_word(users[0])}'
             )
         into.quota_specs.delete(name)

@@ -14,6 +14,7 @@ from orch.model.run_data.data_refs import DataRef, Input, Source, all_inputs, is
 from orch.model.run_data.named_data import OWNER_PREFIX, READING_JOBS, UPLOAD_PREFIX, DataName, DataVersion
 from orch.model.run_data.spans import masks_in
 from orch.model.run_data.stored import DataRecord, Owner
+from orch.task.pasting import shell_word
 
 
 def describe_inputs(state: Snapshot, job: Job) -> list[InputInfo]:
@@ -78,7 +79,7 @@ def _change(given: Input, earlier: Sequence[Source], present: Collection[Source]
     now = given.source if given.source.is_pinned else "a later version"
     return (
         f"the resumed checkpoint was made with {lacking[0]}, but this run reads {now}. "
-        f"To keep the first, use -input {given._replace(source=lacking[0])}"
+        f"To keep the first, use -input {shell_word(given._replace(source=lacking[0]))}"
     )
 
 

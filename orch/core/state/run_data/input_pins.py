@@ -33,6 +33,7 @@ from orch.model.run_data.data_refs import (
 )
 from orch.model.run_data.stored import DataRecord, Generation, Owner
 from orch.model.runs.kinds import is_array
+from orch.task.pasting import shell_command, shell_word
 
 OUTPUT_PREFIX: Final = "output."
 """Starts the names of the records in which a job keeps other jobs' outputs, so that those jobs may be collected."""
@@ -266,7 +267,7 @@ def final_generation(state: Snapshot, namespace: str, job_id: str) -> Generation
     job = state.job(namespace, job_id)
     history = collected_job(state, namespace, job_id)
     if job is not None and job.status != DEAD:
-        raise BadRequest(f'job "{job_id}" has not finished: wait for the job with `-after {job_id}`')
+        raise BadRequest(f'job "{job_id}" has not finished: wait for the job with `-after {shell_word(job_id)}`')
     if job is None and history is None:
         raise NotFound(f'namespace "{namespace}" has no job "{job_id}", and neither has its history')
     has_failed = job is not None and not _succeeded(state, job)
@@ -278,5 +279,7 @@ def final_generation(state: Snapshot, namespace: str, job_id: str) -> Generation
     if len(generations) > 1:
         raise BadRequest(f'several tasks of job "{job_id}" have stored files: let that job publish its output')
     if not generations:
-        raise NotFound(f'the servers have no outputs of job "{job_id}": see `orch job outputs -list {job_id}`')
+        raise NotFound(
+            f'the servers have no outputs of job "{job_id}": see `{shell_command("orch job outputs -list", job_id)}`'
+        )
     return generations[0]

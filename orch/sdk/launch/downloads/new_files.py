@@ -20,6 +20,7 @@ from orch.sdk.client.sync_client import Client
 from orch.sdk.launch.downloads.checkout import Checkout
 from orch.sdk.launch.downloads.outputs import Download, Stored, check_out, describe
 from orch.sdk.launch.transfers import OUTAGE_SECONDS, listed, open_store, shown
+from orch.task.pasting import shell_word
 
 ANNOUNCED_BYTES: Final = 16 << 20
 """A file of this size is named before its transfer."""
@@ -56,7 +57,10 @@ def _from_nodes(client: Client, job: JobKey, directory: Path, stored: Stored, wa
         except (OrchError, OSError, UnicodeError) as error:
             failures[name] = error
     if unnamed := stored.left_count - len(stored.left_files):
-        warn(f"Not downloaded: {unnamed} more new files. `orch alloc fs -job {job[1]} {TASK}/local/code` lists them")
+        warn(
+            f"Not downloaded: {unnamed} more new files. "
+            f"`orch alloc fs -job {shell_word(job[1])} {TASK}/local/code` lists them"
+        )
     if failures:
         others = len(names) + len(stored.new_files)
         raise DataLost(

@@ -28,6 +28,7 @@ from orch.sdk.launch.downloads.checkout import Checkout, decoded
 from orch.sdk.launch.retries import patiently
 from orch.sdk.launch.transfers import OUTAGE_SECONDS, listed, open_store, shown
 from orch.task import mlflow_stores
+from orch.task.pasting import shell_command
 
 log: Final = logging.getLogger("orch.sdk")
 
@@ -142,8 +143,8 @@ class Stored(NamedTuple):
         has_outputs = any(self.changes(checkpoint=False)) or self.unchanged(checkpoint=False)
         has_both = self.edits and (self.new_files or self.left_files)
         if not has_outputs and not has_both:
-            return f"orch outputs {job_id}"
-        return f"orch job outputs {flag} {job_id}"
+            return shell_command("orch outputs", job_id)
+        return shell_command(" ".join(("orch job outputs", flag)), job_id)
 
 
 class Download(NamedTuple):

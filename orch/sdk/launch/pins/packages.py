@@ -22,6 +22,7 @@ from orch.sdk.launch.transfers import listed
 from orch.sdk.launch.uploads.project_files import files_of
 from orch.task.packages.pins import SURROUNDINGS, Pins
 from orch.task.packages.requirements import Sources
+from orch.task.pasting import shell_word
 from orch.task.user_text import NotText
 
 LOCK_SECONDS: Final = 60
@@ -99,7 +100,7 @@ def _add_file(name: str, *, into: Packages) -> None:
     if not path.is_file():
         raise BadRequest(f"there is no requirements file {path}")
     if path.name in ("uv.lock", poetry.LOCK):
-        raise BadRequest(f"{name} belongs to a project: use -project {Path(name).parent} or project=")
+        raise BadRequest(f"{name} belongs to a project: use -project {shell_word(Path(name).parent)} or project=")
     if path.name in UNREAD_LOCKS:
         raise BadRequest(f"a run cannot install {name}: {UNREAD_LOCKS[path.name]}")
     if path.suffix not in conda.SUFFIXES:
@@ -138,7 +139,7 @@ def _add_inline(script: Path, *, into: Packages) -> None:
     if table(metadata, "tool", "uv") or (metadata and Path(f"{script}.lock").exists()):
         into.warnings.append(
             f"the run ignores [tool.uv] in {script.name} and {script.name}.lock; to honour both, write a file with "
-            f"`uv export --script {script.name}`, and pass the file with -requirements"
+            f"`uv export --script {shell_word(script.name)}`, and pass the file with -requirements"
         )
 
 
@@ -166,7 +167,8 @@ def _check_uploaded(root: Path, package: str, directory: str) -> None:
     except BadRequest as error:
         top = os.path.commonpath([root, os.path.normpath(root / package.partition("[")[0])])
         raise BadRequest(
-            f"{error}. To upload the package too, put `-root {os.path.relpath(top, root / directory)}` before the "
+            f"{error}. To upload the package too, "
+            f"put `-root {shell_word(os.path.relpath(top, root / directory))}` before the "
             "program, or pass root= in Python"
         ) from None
 

@@ -30,6 +30,7 @@ from orch.sdk.launch.downloads.checkout import decoded
 from orch.sdk.launch.regions import in_region, whereabouts
 from orch.sdk.launch.retries import RETRY_SECONDS
 from orch.sdk.launch.transfers import open_store
+from orch.task.pasting import shell_word
 
 
 class Start(NamedTuple):
@@ -59,7 +60,9 @@ def find_start(
         with suppress(Forbidden):
             where = whereabouts(client, earlier[1], earlier[0])
         if where is None and (region := _other_region(client, earlier)):
-            raise NotFound(f'{error}. Region "{region}" has a job with that ID: add -region {region}') from None
+            raise NotFound(
+                f'{error}. Region "{region}" has a job with that ID: add -region {shell_word(region)}'
+            ) from None
         if where is None or not where.is_overflow:
             raise
     if not where.region:
@@ -152,7 +155,8 @@ def _start(data: JobData, generation: Generation, manifest: Manifest, job_id: st
     good = next(filter(is_good, distinct(data.generations)), None)
     if suspicion_of(generation) and good is not None and not is_chosen:
         notes.append(
-            f"If the run cannot load these files, `-generation {generation_id(good)}` takes the last good files"
+            "If the run cannot load these files, "
+            f"`-generation {shell_word(generation_id(good))}` takes the last good files"
         )
     is_named = is_chosen or generation != by_preference(data.generations, data.resume)[0]
     return Start(decoded(manifest.checkpoint), generation_id(generation) if is_named else "", "\n".join(notes))

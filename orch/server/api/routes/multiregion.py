@@ -32,6 +32,7 @@ from orch.server.api.http.query import Query, Rejected
 from orch.server.api.http.routes import call
 from orch.server.regions.multiregion import FOR_PEERS, ROUTE
 from orch.server.server import Server
+from orch.task.pasting import shell_word
 
 START_SECONDS: Final = 3.0
 """How long a response waits for the first steps, so that the client usually finds the job when it reads next."""
@@ -203,7 +204,7 @@ def local_copy(server: Server, document: dict[str, Any], *, is_plan: bool) -> di
         return document
     regions = documents.rollout_regions(job) or documents.overflow_regions(job)
     if is_plan and own not in regions:
-        raise BadRequest(f'the job does not run in region "{own}": plan it with -region {regions[0]}')
+        raise BadRequest(f'the job does not run in region "{own}": plan it with -region {shell_word(regions[0])}')
     return documents.localize(documents.delocalize(job, server.state(), own), own if own in regions else regions[0])
 
 

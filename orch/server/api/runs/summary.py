@@ -21,6 +21,7 @@ from orch.server.api.runs import failures, files, item_files, nodes
 from orch.server.api.runs.labels import label_of, may_read_command
 from orch.server.api.runs.times import times_of
 from orch.server.server import Server
+from orch.task.pasting import shell_command
 
 T = TypeVar("T")
 
@@ -111,7 +112,10 @@ async def summarize(server: Server, query: Query, run: Run) -> RunSummary:
     )
     checkpoint, outputs = stored or (None, None)
     if stored and outputs is None and run.record is not None and _declares_outputs(job):
-        notes.append(f"The servers list no outputs. If the archive has some, `orch job outputs {job.id}` gets them.")
+        notes.append(
+            "The servers list no outputs. If the archive has some, "
+            f"`{shell_command('orch job outputs', job.id)}` gets them."
+        )
     return RunSummary(
         command=command,
         commit=label.commit,

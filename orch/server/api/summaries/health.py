@@ -17,6 +17,7 @@ from orch.model.scheduling.deployment import FAILED
 from orch.reconcile.facts import is_replaced_on_disconnect
 from orch.server.api.summaries.allocs import cause, health
 from orch.server.api.summaries.jobs import MAX_BROKEN, JobHealth, describe_stall, job_health
+from orch.task.pasting import shell_command
 
 HEALTHY: Final = "healthy"
 DEGRADED: Final = "degraded"
@@ -138,5 +139,8 @@ def _unconfirmed_stops(state: Snapshot, job: Job) -> Iterator[HealthProblem]:
         return
     for alloc in state.allocs_by_job(job.namespace, job.id):
         if alloc.is_server_terminal and is_unreachable(state.node(alloc.node_id)) and may_still_run(state, alloc):
-            message = f"its node is unreachable; if its tasks have stopped, run `orch alloc stop {alloc.id[:8]}`"
+            message = (
+                "its node is unreachable; if its tasks have stopped, "
+                f"run `{shell_command('orch alloc stop', alloc.id[:8])}`"
+            )
             yield HealthProblem(kind=UNKNOWN, message=message, alloc_id=alloc.id, name=alloc.name)

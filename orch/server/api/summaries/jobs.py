@@ -27,6 +27,7 @@ from orch.server.api.encoding.wire import full
 from orch.server.api.http.query import Query
 from orch.server.api.summaries.allocs import BROKEN, CRASH_LOOP, FAILING_CHECK, FAILING_STORE, alloc_row, cause, health
 from orch.server.api.summaries.workload import gang, submitter, workload
+from orch.task.pasting import job_command
 
 WAITING: Final = "waiting"
 DEPLOYING: Final = "deploying"
@@ -167,8 +168,8 @@ def job_health(state: Snapshot, job: Job, now: int) -> Steps[JobHealth]:
 def describe_stall(job: Job, members: Sequence[Allocation]) -> str:
     """The health problem of allocations that are quiet together."""
     quiet = stalls.describe_quiet(len(members), format_duration(stalls.REPORT_AFTER))
-    namespace = f"-namespace {job.namespace} " * (job.namespace != "default")
-    return f"{quiet}; `orch job stacks {namespace}{job.id}` shows what the processes are doing"
+    stacks = job_command("orch job stacks", job.id, job.namespace)
+    return f"{quiet}; `{stacks}` shows what the processes are doing"
 
 
 def _waiting(state: Snapshot, job: Job) -> Waiting:

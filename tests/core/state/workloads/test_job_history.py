@@ -3,8 +3,10 @@
 import pytest
 from msgspec.structs import replace
 
+from orch.core.state.notifications import keep_command
 from orch.core.state.workloads import job_history
 from orch.core.watchers.gc import is_old_job
+from orch.formats.state.replay import rules_at
 from orch.model.allocs.alloc import TaskState
 from orch.model.command import HistoryUpdate, ResultKeep
 from orch.model.errors import NotFound
@@ -215,3 +217,9 @@ def test_losses_are_shown_for_a_day_with_the_newest_first():
     rows = [replace(ROW, job_index=time, loss=replace(LOSS, time=time)) for time in (1, 2, 3)]
     shown = job_history.recent_losses(state_of(ROW, *rows), now=1 + LOSS_SHOWN)
     assert [loss.time for _, loss in shown] == [3, 2]
+
+
+def test_the_command_in_a_notice_is_quoted_from_level_7_on():
+    row = replace(ROW, job_id="a;b", namespace="team")
+    assert keep_command(row) == "orch job keep -namespace team 'a;b'"
+    assert rules_at(6)[keep_command](row) == "orch job keep -namespace team a;b"

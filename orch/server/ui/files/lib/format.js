@@ -82,3 +82,9 @@ export async function download(response, name) {
   link.click();
   setTimeout(() => URL.revokeObjectURL(link.href), 60000);
 }
+
+/** A value as one word of a command for pasting into a shell. */
+export const shellWord = (text) => (/^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", `'"'"'`)}'`);
+
+/** As `shellWord`, for a command's last argument, which must not pass for a flag. */
+export const shellArgument = (text) => (text.startsWith("-") ? "-- " : "") + shellWord(text);

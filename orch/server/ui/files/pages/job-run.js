@@ -1,7 +1,20 @@
 // What the page of a run leads with: its command line, its usage, its time, the end of its log, and its files.
 import { Code, Facts, Load, Table } from "../components/basic.js";
 import { apiUrl, send, useApi } from "../lib/api.js";
-import { ago, bytes, count, download, duration, encode, jobHref, mib, number, shortCommit } from "../lib/format.js";
+import {
+  ago,
+  bytes,
+  count,
+  download,
+  duration,
+  encode,
+  jobHref,
+  mib,
+  number,
+  shellArgument,
+  shellWord,
+  shortCommit,
+} from "../lib/format.js";
 import { html, useState } from "../lib/html.js";
 import { href, notify } from "../lib/state.js";
 import { callingKindOf } from "./job-work.js";
@@ -24,7 +37,7 @@ function expiryOf(job, { Time, IsKept, IsStored } = {}) {
   if (IsKept) return "Never (kept)";
   if (!Time) return IsStored && "Only at the namespace's limit, or in a full store";
   const namespace = job.Namespace === "default" ? "" : `-namespace ${job.Namespace} `;
-  return html`At the earliest ${ago(Time)}. To keep it: <code>orch job keep ${namespace}${job.ID}</code>`;
+  return html`At the earliest ${ago(Time)}. To keep it: <code>orch job keep ${namespace}${shellArgument(job.ID)}</code>`;
 }
 
 export function RunHead({ job, health, run }) {
@@ -144,7 +157,7 @@ function Outputs({ job, outputs }) {
       Size: (file) => html`<span class="nowrap">${file.IsLink ? "" : bytes(file.Size)}</span>`,
       Action: (file) => html`<${DownloadButton} job=${job} file=${file} />`,
     }} />
-    <p class="wrap">${files.length < outputs.Files.length && html`<button onClick=${() => setShowsAll(true)}>Show ${number(outputs.Files.length)} files</button> `}To download all: <code>orch job outputs ${namespace}${job.ID}</code></p>
+    <p class="wrap">${files.length < outputs.Files.length && html`<button onClick=${() => setShowsAll(true)}>Show ${number(outputs.Files.length)} files</button> `}To download all: <code>orch job outputs ${namespace}${shellArgument(job.ID)}</code></p>
   </section>`;
 }
 
@@ -170,8 +183,8 @@ function Generations({ job }) {
   return html`<section class="card">
     <div class="head"><h2>Generations</h2></div>
     <${Load} from=${listing}>${table}<//>
-    <p class="wrap">To resume from a generation: <code>orch run ${namespace}-resume ${job.ID} -generation ID …</code></p>
-    <p class="wrap">To download its checkpoint: <code>orch job outputs ${namespace}-checkpoint -generation ID ${job.ID}</code></p>
+    <p class="wrap">To resume from a generation: <code>orch run ${namespace}-resume ${shellWord(job.ID)} -generation ID …</code></p>
+    <p class="wrap">To download its checkpoint: <code>orch job outputs ${namespace}-checkpoint -generation ID ${shellArgument(job.ID)}</code></p>
   </section>`;
 }
 
