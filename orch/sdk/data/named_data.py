@@ -94,7 +94,7 @@ class NamedData:
             loss = f"{version.ref} builds on {base}, and lacks the changes of {listed(between)}"
             log.warning("Warning: %s. To have both, put the files again with -base %s", loss, between[0])
 
-    def _upload(self, name: str, path: str | Path, base: str, include: Sequence[str | Path]) -> DataVersionInfo:
+    def _upload(self, name: str, path: str | Path, base: str, include: Sequence[str | Path] = ()) -> DataVersionInfo:
         output = (
             parse_source(path)
             if isinstance(path, str) and path.startswith("job:") and not os.path.lexists(path)
