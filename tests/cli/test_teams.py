@@ -147,32 +147,28 @@ def test_a_new_team_cannot_request_all_of_the_disk(team: Run, root: Client) -> N
 
 
 @pytest.mark.parametrize("program", ["orch", "nomad"])
-def test_removed_guards_are_named_and_restored(team: Run, run: Run, root: Client, tmp_path: Path, program: str) -> None:
-    def removed_by(kind: str, text: str) -> list[str]:
+def test_guards_outlast_a_short_file_and_are_restored_after_their_removal(
+    team: Run, run: Run, root: Client, tmp_path: Path, program: str
+) -> None:
+    def apply(kind: str, text: str) -> None:
         (tmp_path / "file.hcl").write_text(text)
         ran = run(kind, "apply", "-token", root.token, str(tmp_path / "file.hcl"), program=program)
-        assert ran.code == 0, ran.err
-        return re.findall(r"the file removes the \w+'s `(.*)`", ran.err)
+        assert (ran.code, ran.err) == (0, "")
 
     actions(team, program, "-gpus", "2", "-cpu", "900", "-disk", "700")
-    assert removed_by("namespace", example("reference/namespaces.md", "run_as").replace("vision", program)) == []
-    assert actions(team, program, "-stored-bytes", "1GiB") == ["Kept", "Updated", "Kept"]
+    apply("namespace", example("reference/namespaces.md", "run_as").replace("vision", program))
+    apply("quota", f'name = "{program}"\nlimit {{\nregion_limit {{ cpu = 900 }}\n}}')
+    assert actions(team, program, "-gpus", "2", "-cpu", "900", "-disk", "700") == ["Kept"] * 3
 
-    users = 'policy {\nrun_as {\ntoken = "*"\nuid = 5\ngid = 5\n}\n}'
+    limits = 'policy {\nmax_priority = 0\ndefault_network = ""\n}'
     drivers = 'capabilities { disabled_task_drivers = ["java"] }'
-    assert set(removed_by("namespace", f'name = "{program}"\n{users}\n{drivers}')) == {
-        "quota", "capabilities.disabled_task_drivers[0]", "policy.max_priority", "policy.default_network",
-        "policy.max_stored_bytes", "policy.run_as[0]",
-    }  # fmt: skip
+    apply("namespace", f'name = "{program}"\nquota = ""\n{limits}\n{drivers}')
     guards = f"quota = {program}; disabled_task_drivers = raw_exec; max_priority = 50; default_network = bridge"
     assert f"restoring its missing guards: {guards}\n" in team("create", program).out
     namespace = root.get(f"/v1/namespace/{program}").data
     assert (namespace["Quota"], namespace["Capabilities"]["DisabledTaskDrivers"]) == (program, ["java", "raw_exec"])
     policy = namespace["Policy"]
-    assert (policy["MaxPriority"], policy["DefaultNetwork"], len(policy["RunAs"])) == (50, "bridge", 1)
-
-    quota = f'name = "{program}"\nlimit {{\nregion_limit {{ cpu = 5 }}\n}}'
-    assert removed_by("quota", quota) == ['limit["global"].disk', 'limit["global"].device["gpu"]']
+    assert (policy["MaxPriority"], policy["DefaultNetwork"], len(policy["RunAs"])) == (50, "bridge", 2)
 
 
 def test_teams_need_acls(run: Run, address: str) -> None:

@@ -13,7 +13,6 @@ from orch.cli.display.render import as_json, go_duration, pairs, size, table
 from orch.cli.display.tables import name_list
 from orch.cli.failure import Failure
 from orch.cli.files.namespace_file import namespace_request
-from orch.cli.files.removals import warn_of_namespace
 from orch.cli.lookup import find_named
 from orch.model import responses
 from orch.model.errors import OrchError, short_list
@@ -119,12 +118,11 @@ def inspect(call: Call) -> None:
 def apply(call: Call) -> None:
     """Write a namespace from a name or a file.
 
-    The file is HCL or JSON; - reads standard input. A file replaces the namespace, and a warning names the settings
-    that it removes. Only the policy is kept by a file without a `policy` block; an empty block removes it.
+    The file is HCL or JSON; - reads standard input. What the file does not name stays, at any depth. To remove a
+    setting, give it an empty value, such as "", [], an empty block or null.
     """
     wanted = call.args[0]
-    is_file = wanted == "-" or wanted.endswith((".hcl", ".json")) or Path(wanted).is_file()
-    if is_file:
+    if wanted == "-" or wanted.endswith((".hcl", ".json")) or Path(wanted).is_file():
         request = namespace_request(call, wanted)
     else:
         with call.trying("Error: cannot read the namespace"):
@@ -137,8 +135,6 @@ def apply(call: Call) -> None:
             request[field] = call.text(flag)
     if call.has("weight"):
         request["FairShareWeight"] = _weight(call)
-    if is_file:
-        warn_of_namespace(call, request)
     _warn_of_stored_bytes(call, request["Name"], (request.get("Policy") or {}).get("MaxStoredBytes"))
     if call.on("dry-run"):
         _dry_run(call, request)

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from orch.cli.command import JSON, TEMPLATE, Call, command, option, switch
@@ -11,10 +13,10 @@ from orch.cli.display.render import as_json, pairs, size, table
 from orch.cli.display.tables import name_list
 from orch.cli.failure import Failure
 from orch.cli.files.hcl_file import read_block
-from orch.cli.files.removals import warn_of_quota
 from orch.cli.files.starter import write_example
 from orch.cli.lookup import find_named
 from orch.model import responses
+from orch.model.errors import NotFound
 from orch.sdk.client import api
 
 if TYPE_CHECKING:
@@ -72,25 +74,31 @@ def init(call: Call) -> None:
 def apply(call: Call) -> None:
     """Write the quota that a file defines.
 
-    The file is HCL or JSON; - reads standard input. The file replaces the quota, and a warning names the limits that it
-    removes. Lowering a limit stops no allocation. To put the quota into effect, attach it with
-    `orch namespace apply -quota`.
+    The file is HCL or JSON; - reads standard input. What the file does not name stays, at any depth. To remove a
+    limit, give it an empty value, such as 0 or an empty block. Lowering a limit stops no allocation. To put the quota
+    into effect, attach it with `orch namespace apply -quota`.
     """
     request = quota_request(call, call.args[0], is_json=call.on("json"))
-    warn_of_quota(call, request)
     with call.trying("Error: cannot apply the quota"):
         call.send(api.put_quota(request))
     call.say(f'Applied quota "{request["Name"]}"')
 
 
 def quota_request(call: Call, where: str, *, is_json: bool = False) -> dict[str, object]:
-    """The API's form of the quota in a file. Raises: Failure."""
-    from orch.core.operations.quota_spec import read_quota
+    """The API's form of the stored quota with the changes of a file. Raises: Failure."""
+    from orch.core.operations.quota_spec import amend_quota, quota_name, read_quota
     from orch.model.encoding.codec import to_json
+    from orch.model.tenants.quota import QuotaSpec
 
     data = read_block(where, "quota", is_json=is_json)
+    if "Spec" in data and "Usages" in data:  # from `quota inspect`
+        data = data["Spec"]
     with call.trying(f"Error: cannot read {where}"):
-        quota = read_quota(data["Spec"] if "Spec" in data and "Usages" in data else data)  # from `quota inspect`
+        stored = QuotaSpec(name=quota_name(data))
+    with call.trying("Error: cannot read the quota"), suppress(NotFound):
+        stored = read_quota(call.send(api.get_quota(stored.name)))
+    with call.trying(f"Error: cannot read {where}"):
+        quota = amend_quota(stored, data, partial(_authoritative_region, call))
     request: dict[str, Any] = to_json(quota)
     for limit, sent in zip(quota.limits, request.get("Limits", ()), strict=True):  # `to_json` omits zeros
         devices = [
@@ -98,6 +106,13 @@ def quota_request(call: Call, where: str, *, is_json: bool = False) -> dict[str,
         ]
         sent["RegionLimit"] = sent.get("RegionLimit", {}) | {"Devices": devices}
     return request
+
+
+def _authoritative_region(call: Call) -> str:
+    """The region that writes quotas, which is that of a limit without a region. Raises: Failure."""
+    with call.trying("Error: cannot find the region of a limit that does not set `region`"):
+        regions = call.send(api.get_regions())
+        return regions[0] if len(regions) == 1 else call.send(api.get_operator_federation())["AuthoritativeRegion"]
 
 
 @command("[options]", JSON, TEMPLATE)

@@ -66,7 +66,7 @@ def read_policy(data: object, key: str = "Policy") -> NamespacePolicy:
         most = format_duration(policy.max_run_duration)
         raise fields["default_run_duration"].error(f"must not be longer than max_run_duration, which is {most}")
     if fields["images"].value == []:
-        raise fields["images"].error("is empty. Leave it out to allow every image, or disable the container drivers")
+        raise fields["images"].error("is empty. Write null to allow every image, or disable the container drivers")
     return policy
 
 

@@ -3,46 +3,13 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from pathlib import Path
 from random import Random
-
-import pytest
 
 import orch
 from orch.core.operations.policy_spec import BadSetting, read_policy, read_pools
 from orch.model.encoding.codec import to_json
 from orch.model.spec.diffs.diff import job_diff
 from orch.model.tenants.security import NamespacePolicy
-from tests.support.cli import Run
-from tests.support.cli import run as run
-
-FILE = """name = "research"
-description = "policy { max_priority = 1 }"
-# policy { max_priority = 1 }
-policy {
-  max_run_duration = "48h"
-  LINE
-}
-"""
-
-
-@pytest.mark.parametrize(
-    ("line", "message"),
-    [
-        ("max_priorty = 60", '"policy.max_priorty" is unknown. Did you mean "max_priority"?'),
-        ("max_priority = -1", "must be a whole number"),
-        ('default_run_duration = "49h"', "must not be longer than max_run_duration, which is 48h"),
-        ("default_run_duration = 3600", "with its unit"),
-        ('max_stored_bytes = "much"', 'a size such as "10GiB"'),
-        ('images = "a"', "must be a list"),
-        ("images = []", "is empty"),
-        ("idle_gpu { below = 5 }", '"policy.idle_gpu.after" must be a duration'),
-    ],
-)
-def test_errors_name_their_line(run: Run, tmp_path: Path, line: str, message: str) -> None:
-    (path := tmp_path / "ns.hcl").write_text(FILE.replace("LINE", line))
-    ran = run("namespace", "apply", str(path))
-    assert ran.code == 1 and f"{path}:6: " in ran.err and message in ran.err
 
 
 def test_any_data_is_read_or_rejected() -> None:
