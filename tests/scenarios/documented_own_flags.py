@@ -17,7 +17,7 @@ _SETTINGS: Final = {
     "-fpgas 3": 'any(.Resources.Devices[]; .Name == "fpga" and .Count == 3)',
     "-memory 77MiB": ".Resources.MemoryMB == 77",
     "-env A=own": '.Env.A == "own"',
-    "-env-file ../variables": '.Env.FILED == "own"',
+    "-env-file ../variables": '.Env.FILED | contains("secret")',
     "-secret HIDDEN": '.Env.HIDDEN | contains("secret")',
     "-volume data:/own": '.VolumeMounts[0].Destination == "/own"',
     "-image own:1": '.Config.image == "own:1"',

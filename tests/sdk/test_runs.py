@@ -235,7 +235,7 @@ def test_a_job_file_has_the_same_settings(running, tmp_path):
         ({"pip": ["libs/absent"]}, "libs/absent, which does not exist"),
         ({"pip": ["../other"]}, "outside the working directory"),
         ({"project": "."}, "has no pyproject.toml"),
-        ({"secrets": ["NOT_SET_HERE"]}, "the secret NOT_SET_HERE is not set here"),
+        ({"secrets": ["NOT_SET_HERE"]}, "NOT_SET_HERE is not set here"),
         ({"secrets": ["TOKEN=value"]}, "export TOKEN, and pass only the name$"),
         ({"volumes": ["dtaa:/data"]}, 'no node has a host volume "dtaa".*Did you mean "data"'),
         ({"volumes": ["/home/me:/data"]}, "a volume is NAME:/PATH"),

@@ -23,7 +23,7 @@ def environment(random, form):
     for number in range(random.randint(1, 3)):
         name, text = f"SETTING_{number}", random.choice(TEXTS)
         setting = random.choice(["env", "env", "secrets"])
-        if "${node." in text:  # as in a job file, `env` interpolates the attributes of the node
+        if "${" in text:  # `env` interpolates the attributes of the node, and the run's home
             setting = "secrets"
         yield Feature(
             f"{setting} {text!r}", settings={setting: {name: text}}, shell_env=random.choice([{}, {name: "other"}]),
