@@ -137,7 +137,8 @@ class NamedData:
         log.warning("Run %s imports %s", run.id, url)
         output = str(OutputRef(run.id, bucket_import.OUTPUT))
         if base:
-            log.warning("If you stop waiting, finish with `orch data put -base %s %s %s`", base, name, output)
+            finishing = shell_command("orch data put", name, output, base=base)
+            log.warning("If you stop waiting, finish with `%s`", finishing)
         bucket_import.follow_import(run)
         if base:
             return self._upload(name, output, base)

@@ -75,12 +75,13 @@ class Tree:
 
     def exclude_matching(self, name: str) -> bool:
         """Exclude the name if a pattern without a slash matches its last part."""
-        last = name.rpartition("/")[2]
-        matching = [pattern for pattern, rule in self.excluded_anywhere.items() if rule.match(last)]
-        if matching:
-            self.excluded.add(name)
-            self.unused_excludes = [pattern for pattern in self.unused_excludes if pattern not in matching]
-        return bool(matching)
+        last, is_excluded = name.rpartition("/")[2], False
+        for pattern, rule in self.excluded_anywhere.items():
+            if rule.match(last):
+                is_excluded = True
+                self.excluded.add(name)
+                self.unused_excludes = [unused for unused in self.unused_excludes if unused != pattern]
+        return is_excluded
 
     def would_omit(self, name: str) -> bool:
         """Whether a file that no longer exists would be excluded or skipped, or looks like credentials."""
