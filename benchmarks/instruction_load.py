@@ -155,7 +155,7 @@ class Map:
         from orch.sdk.function.results import OutcomeReader
         from orch.sdk.launch.functions.bundle import pickle_calls
 
-        entries, _ = pickle_calls(lambda number: number * number, [((number,), {}) for number in range(calls)])
+        entries, *_ = pickle_calls(lambda number: number * number, [((number,), {}) for number in range(calls)])
         (self._local / "lib/orch_calls").mkdir(exist_ok=True)
         for name, content in entries.items():
             if name.startswith("lib/orch_calls/"):

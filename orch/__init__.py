@@ -18,6 +18,7 @@ import sys
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final
 
+from orch.common.imported_files import SourceRecorder
 from orch.formats.module_names import FormerNames
 
 if TYPE_CHECKING:
@@ -69,6 +70,7 @@ if TYPE_CHECKING:
     from orch.task.saving import save_complete as save_complete
 
 sys.meta_path.append(FormerNames)
+SourceRecorder.install()
 
 _BUILDERS: Final = (
     "Artifact",

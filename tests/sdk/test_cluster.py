@@ -20,12 +20,13 @@ TASK = {
 }
 
 
-def test_importing_orch_loads_only_the_names_of_stored_pickles() -> None:
+def test_importing_orch_loads_only_its_import_hooks() -> None:
     code = (
         "import sys\nimport orch\nprint([name for name in sys.modules if name.startswith('orch.')], orch.Job.__name__)"
     )
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
-    assert done.stdout.strip() == "['orch.formats', 'orch.formats.module_names'] Job"
+    hooks = ["orch.common", "orch.common.imported_files", "orch.formats", "orch.formats.module_names"]
+    assert done.stdout.strip() == f"{hooks} Job"
 
 
 def test_an_invalid_job_file_lists_its_problems(tmp_path: Path) -> None:

@@ -10,7 +10,6 @@ import orch
 from orch.model.errors import BadRequest, SystemFailure
 from orch.sdk import cluster, connection
 from orch.sdk.client.base import NEEDS_TLS, error_of
-from orch.sdk.kept_worker import kept_workers
 from orch.task.calls.standin import IN_CALL
 from tests.support import run_blocks
 from tests.support.cases import cases
@@ -83,8 +82,7 @@ def test_a_call_submits_to_the_cluster_in_its_settings(space, monkeypatch):
     assert orch.function(abs, cluster=space.cluster).submit(1).namespace == space.name
 
 
-def test_kept_calls_and_endpoints_use_the_connected_cluster(space, monkeypatch, tmp_path):
-    monkeypatch.setattr(kept_workers, "_jobs", {})
+def test_kept_calls_and_endpoints_use_the_connected_cluster(space, tmp_path):
     orch.connect(space.client.address, namespace=space.name)
     assert orch.function(abs, keep_warm=60).submit(1).namespace == space.name
     orch.serve("app", name="chat", network="host", working_dir=tmp_path, wait=False)

@@ -1,7 +1,8 @@
 """The caller's side of kept workers: the settings, the choice of a job, and a call's output."""
 
+import threading
 from base64 import b64decode
-from contextlib import contextmanager
+from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
 import pytest
@@ -12,9 +13,10 @@ from orch.model.runs.calls import PrintedOutput
 from orch.sdk.function import function_runs
 from orch.sdk.jobs.handle import JobHandle
 from orch.sdk.jobs.interrupts import continues
-from orch.sdk.kept_worker import kept_workers
+from orch.sdk.kept_worker import kept_workers, leases
 from orch.sdk.kept_worker.kept_call import KeptCall, OutputCursor
 from orch.sdk.launch import retries
+from orch.sdk.launch.functions.bindings import FIRST_PREFIX
 from orch.task.calls import heads
 from tests.sdk.scripted_client import ScriptedClient
 
@@ -50,11 +52,12 @@ class Servers:
         self.jobs = {}
         self.blobs = {}
         self.taken_over = set()
+        self.worker = kept_workers.KeptWorker()
 
     def put(self, path, body, job="", namespace=""):
         if job in self.taken_over:
             raise Forbidden("Permission denied")
-        if not job or len(self.jobs[job]) == self.calls_per_job:
+        if path == "/v1/calls/close" or len(self.jobs[job]) == self.calls_per_job:
             return SimpleNamespace(data={"Call": None})
         self.jobs[job].append(heads.join(b64decode(body["Arguments"]), self.blobs.__getitem__))
         return SimpleNamespace(data={"Call": len(self.jobs[job]) - 1})
@@ -67,19 +70,19 @@ class Servers:
     def submit(self, *fingerprints, arguments=b"a"):
         """The fingerprint before the start of a job, and afterwards."""
         identify = iter(fingerprints * 10).__next__
-        call = kept_workers.submit(self, arguments, identify, self.start)
+        call = self.worker.submit("f", arguments, [], identify, self.start)
         return call.id, call.position
 
 
 @pytest.fixture
 def servers(monkeypatch):
-    monkeypatch.setattr(kept_workers, "_jobs", {})
+    monkeypatch.setattr(leases, "_open", {})
     return Servers()
 
 
 def test_a_call_goes_to_the_job_of_its_fingerprint_while_that_job_takes_calls(servers):
     calls = [servers.submit(fingerprint) for fingerprint in "abaaa"]
-    assert calls == [("job0", 0), ("job1", 0), ("job0", 1), ("job2", 0), ("job2", 1)]
+    assert calls == [("job0", 0), ("job1", 0), ("job2", 0), ("job2", 1), ("job3", 0)]
 
 
 def test_a_job_whose_files_changed_during_the_upload_gets_no_second_call(servers):
@@ -109,7 +112,7 @@ def test_large_arguments_are_blobs(servers, monkeypatch):
     monkeypatch.setattr(kept_workers.api, "put_blob", put_blob)
     arguments = b"a" * (4 << 20) + b"b"
     servers.submit("a", arguments=arguments)
-    assert (servers.jobs["job0"] == [arguments], len(servers.blobs)) == (True, 2)
+    assert (servers.jobs["job0"] == [FIRST_PREFIX + arguments], len(servers.blobs)) == (True, 2)
 
 
 @pytest.mark.parametrize(
@@ -141,28 +144,23 @@ def test_a_call_is_no_dependency_because_its_job_succeeds_without_it():
 
 
 @pytest.mark.parametrize("earlier_calls", [0, 2], ids=["no job", "a full job"])
-def test_a_call_joins_the_job_that_another_thread_has_just_started(servers, monkeypatch, earlier_calls):
-    @contextmanager
-    def after_another_thread():
-        monkeypatch.setattr(kept_workers, "_starting", lock)
-        calls.append(servers.submit("a"))
-        yield
+def test_a_call_joins_the_job_that_another_thread_has_just_started(servers, earlier_calls):
+    calls = [servers.submit("a") for _ in range(earlier_calls)]
+    together = threading.Barrier(2)
 
-    calls, lock = [servers.submit("a") for _ in range(earlier_calls)], kept_workers._starting
-    monkeypatch.setattr(kept_workers, "_starting", after_another_thread())
-    calls.append(servers.submit("a"))
+    def submit(_):
+        together.wait(30)
+        return servers.submit("a")
+
+    with ThreadPoolExecutor(2) as threads:
+        calls += sorted(threads.map(submit, range(2)))
     assert calls[earlier_calls:] == [(f"job{earlier_calls // 2}", position) for position in (0, 1)]
-
-
-def test_a_replaced_job_is_the_last_to_be_forgotten(servers, monkeypatch):
-    monkeypatch.setattr(kept_workers, "MAX_REMEMBERED", 2)
-    assert [servers.submit(fingerprint) for fingerprint in "aabaca"][-1] == ("job2", 1)
 
 
 def test_a_call_that_is_sent_again_after_an_outage_keeps_its_key(servers, monkeypatch):
     monkeypatch.setattr(retries, "PAUSE_SECONDS", 0)
     outage = Unavailable("no leader")
-    client = ScriptedClient(outage, {"Call": None}, outage, {"Call": 4})
-    assert kept_workers.submit(client, b"a", lambda: "a", lambda: JobHandle(client, "job")).position == 4
-    (first, _), (second, _) = client.sent[2:]
+    client = ScriptedClient(outage, {"Call": 4})
+    assert servers.worker.submit("f", b"a", [], lambda: "a", lambda: JobHandle(client, "job")).position == 4
+    (first, _), (second, _) = client.sent
     assert first == second

@@ -67,7 +67,7 @@ def test_calls_share_a_worker_and_their_results_outlive_the_caller(running, kept
     assert "idle" in row.split()
 
 
-def test_a_call_is_retried_timed_out_and_cancelled_alone(kept):
+def test_a_call_is_retried_timed_out_and_cancelled_alone(kept, caplog):
     def work(action):
         if action == "flaky" and not os.access("tried", os.F_OK):
             open("tried", "w").close()
@@ -81,7 +81,9 @@ def test_a_call_is_retried_timed_out_and_cancelled_alone(kept):
     submit = kept(work, timeout=0.5)
     with pytest.raises(orch.RemoteError, match="exceeded its timeout"):
         submit("sleep").result(TIMEOUT)
-    assert submit("next").result(TIMEOUT) == "next"
+    call = submit("next")
+    assert call.result(TIMEOUT) == "next"
+    assert f"job {call.id} got a new process" in caplog.text
 
     submit = kept(work)
     sleeping, queued, last = submit("sleep"), submit("sleep"), submit("last")
@@ -98,7 +100,7 @@ def test_a_call_is_retried_timed_out_and_cancelled_alone(kept):
 
 
 @pytest.mark.usefixtures("cache")
-def test_an_edit_gets_a_new_worker(kept, tmp_path, monkeypatch):
+def test_a_changed_global_or_file_gets_a_new_worker_and_an_edited_module_does_not(kept, tmp_path, monkeypatch):
     source = "RATE = 1\ndef work():\n    return RATE, open('data').read(), 'first'\n"
     write(tmp_path, {"kept_module.py": source, "data": "a"})
     monkeypatch.syspath_prepend(tmp_path)
@@ -110,11 +112,21 @@ def test_an_edit_gets_a_new_worker(kept, tmp_path, monkeypatch):
     calls.append(submit())
     (tmp_path / "data").write_text("b")
     calls.append(submit())
-    (tmp_path / "kept_module.py").write_text(source.replace("first", "later"))
+    (tmp_path / "kept_module.py").write_text(source.replace("first", "edited"))
     calls.append(submit())
-    values = [(1, "a", "first"), (1, "a", "first"), (2, "a", "first"), (2, "b", "first"), (2, "b", "later")]
+    values = [(1, "a", "first"), (1, "a", "first"), (2, "a", "first"), (2, "b", "first"), (2, "b", "first")]
     assert [call.result(TIMEOUT) for call in calls] == values
-    assert [call.position for call in calls] == [0, 1, 0, 0, 0]
+    assert [call.position for call in calls] == [0, 1, 0, 0, 1]
+    importlib.reload(module)
+    assert kept(module.work, working_dir=tmp_path)().result(TIMEOUT) == (1, "b", "edited")
+
+
+def test_a_worker_whose_function_is_gone_makes_its_calls_and_leaves(running):
+    function = orch.function(abs, cluster=running.cluster, cpu=100, memory="200MiB", keep_warm="1h")
+    calls = [function.submit(-number) for number in range(3)]
+    del function
+    assert [call.result(TIMEOUT) for call in calls] == [0, 1, 2]
+    running.cluster.job(calls[0].id).wait("complete", TIMEOUT)
 
 
 def test_a_worker_leaves_after_its_time_and_the_next_call_starts_another(running, kept):

@@ -208,7 +208,7 @@ def test_a_package_outside_the_directory_travels_and_a_large_package_is_named(tm
 
         return editable_one
 
-    entries, paths = bundle.pickle_calls(uses, [])
+    entries, paths, *_ = bundle.pickle_calls(uses, [])
     own = {name.removeprefix("lib/own/") for name in entries if name.startswith(("lib/own/", "code/"))}
     assert (own, paths) == ({"editable_one/__init__.py", "editable_one/table.csv", "editable_two.py"}, ["lib/own"])
     assert "table.csv" in caplog.text

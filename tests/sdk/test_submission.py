@@ -9,7 +9,6 @@ from orch.model.errors import BadRequest, JobFileError, NotFound, Unavailable
 from orch.model.run_data.names import ARGUMENTS_PREFIX
 from orch.sdk import runs
 from orch.sdk.function import function_runs
-from orch.sdk.kept_worker import kept_workers
 from orch.sdk.launch.uploads import upload
 from orch.task.items.item_plan import LINES
 from tests.support.cases import cases
@@ -110,8 +109,7 @@ def test_an_argument_that_cannot_be_pickled_is_named(space, settings):
         function(space, "lambda value, rows: value", **settings).submit(1, rows=(row for row in ()))
 
 
-def test_kept_calls_share_a_job_until_that_job_is_purged(space, monkeypatch):
-    monkeypatch.setattr(kept_workers, "_jobs", {})
+def test_kept_calls_share_a_job_until_that_job_is_purged(space):
     kept = function(space, keep_warm="90s", meta={"team": "vision"})
     first, second = kept.submit(1), kept.submit(2)
     assert (second.id, first.position, second.position) == (first.id, 0, 1)
@@ -123,13 +121,6 @@ def test_kept_calls_share_a_job_until_that_job_is_purged(space, monkeypatch):
     assert (large.id != first.id, large.position) == (True, 0)
     with pytest.raises(NotFound):
         first.describe()
-
-
-def test_only_the_newest_kept_workers_are_remembered(space, monkeypatch):
-    monkeypatch.setattr(kept_workers, "_jobs", {})
-    monkeypatch.setattr(kept_workers, "MAX_REMEMBERED", 1)
-    first, second = (function(space, keep_warm=seconds) for seconds in (60, 61))
-    assert [kept.submit(1).position for kept in (first, second, second, first)] == [0, 0, 1, 0]
 
 
 @pytest.mark.parametrize("settings", [{}, {"keep_warm": 60}])
@@ -166,8 +157,7 @@ def test_a_package_above_the_upload_needs_a_root(space, tmp_path):
     assert space.plan(orch.run_command("true", root="..", **settings).id)["pip"] == ["-e ./lib"]
 
 
-def test_kept_calls_and_their_large_arguments_go_to_the_namespace_of_the_settings(space, monkeypatch):
-    monkeypatch.setattr(kept_workers, "_jobs", {})
+def test_kept_calls_and_their_large_arguments_go_to_the_namespace_of_the_settings(space):
     kept = orch.function(len, cluster=orch.Cluster(space.client), namespace=space.name, keep_warm=0.0001)
     call = kept.submit(bytes(1 << 17))
     assert (call.namespace, call.position, call.describe()["Orch"]["Run"]["KeptWorker"]) == (
@@ -182,13 +172,13 @@ def test_kept_calls_and_their_large_arguments_go_to_the_namespace_of_the_setting
 @cases(
     "pickle, settings",
     a_single_call=("pickle_calls", {}),
-    a_kept_call=("pickle_kept_call", {"keep_warm": 60}),
+    a_kept_call=("pickle_kept_call", {"keep_warm": 60, "cluster": orch.Cluster(orch.Client("http://127.0.0.1:1"))}),
 )
 @pytest.mark.parametrize("uploads", [False, True])
 def test_a_function_is_pickled_with_its_setup_and_its_uploaded_directory(
     tmp_path, monkeypatch, pickle, settings, uploads
 ):
-    def stop(*_, setup, working_dir, environment):
+    def stop(*_, setup, working_dir, **__):
         raise LookupError(setup, working_dir)
 
     monkeypatch.setattr(function_runs.bundle, pickle, stop)

@@ -90,7 +90,7 @@ class Bench:
         return self
 
     def start_calls(self, function, count=1, *, setup=None, **plan):
-        entries, paths = bundle.pickle_calls(function, [((number,), {}) for number in range(count)], setup=setup)
+        entries, paths, *_ = bundle.pickle_calls(function, [((number,), {}) for number in range(count)], setup=setup)
         self._write(entries)
         python = "{}.{}".format(*sys.version_info)
         defaults = {"calls": count, "paths": paths, "timeout": None, "reuse": False, "retries": 0, "python": python}

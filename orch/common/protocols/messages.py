@@ -374,7 +374,7 @@ class SnapshotChunk(Record):
 
 
 class CallRequest(Record):
-    """A worker's exchange, a submission, or else a read.
+    """A worker's exchange, a submission, the end of submissions (`closes`), or else a read.
 
     A read asks for the outcomes after `cursor`, or for that of one `call`, and waits up to `wait` seconds for some.
     """
@@ -386,6 +386,7 @@ class CallRequest(Record):
     counts_only: bool = False
     submission: Submission | None = None
     call: int | None = None
+    closes: bool = False
 
 
 class LeaderStatus(Record):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import os
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from orch.model.errors import BadRequest
 from orch.model.runs.calls import MAX_CALLS, MAX_KEEP_SECONDS
@@ -21,6 +21,9 @@ from orch.sdk.launch.settings.run_inputs import Volume
 from orch.sdk.launch.settings.run_options import RunOptions
 from orch.task.calls.standin import IN_CALL, nested_run_error
 from orch.task.plan import Plan
+
+if TYPE_CHECKING:
+    from orch.sdk.function.owner import Owner
 
 
 def options_of(settings: FunctionSettings) -> RunOptions:
@@ -63,14 +66,18 @@ def _check_keep_warm(settings: FunctionSettings) -> None:
             )
 
 
-def start_call(function: Callable[..., Any], settings: FunctionSettings, call: Call) -> JobHandle:
+def start_call(function: Callable[..., Any], settings: FunctionSettings, owner: Owner, call: Call) -> JobHandle:
     if settings.get("keep_warm") is not None:
-        return _submit_to_kept_worker(function, settings, call)
-    return _start("submit()", function, settings, [call], 1)
+        return _submit_to_kept_worker(function, settings, owner, call)
+    return _start("submit()", function, settings, owner, [call], 1)
 
 
 def start_map(
-    function: Callable[..., Any], settings: FunctionSettings, iterables: Iterable[Iterable[Any]], max_parallel: int
+    function: Callable[..., Any],
+    settings: FunctionSettings,
+    owner: Owner,
+    iterables: Iterable[Iterable[Any]],
+    max_parallel: int,
 ) -> JobHandle:
     check_max_parallel(max_parallel)
     if settings.get("nodes") is not None or settings.get("ray"):
@@ -80,7 +87,7 @@ def start_map(
         if len(calls) == MAX_CALLS:
             raise BadRequest(f"map takes at most {MAX_CALLS} items; let each call handle a batch")
         calls.append((args, {}))
-    return _start("map()", function, settings, calls, min(max_parallel, len(calls)))
+    return _start("map()", function, settings, owner, calls, min(max_parallel, len(calls)))
 
 
 def _prepare(method: str, settings: FunctionSettings) -> tuple[RunOptions, TaskEnvironment]:
@@ -113,33 +120,50 @@ def _plan(settings: FunctionSettings, paths: Sequence[str], calls: int, workers:
 
 
 def _start(
-    method: str, function: Callable[..., Any], settings: FunctionSettings, calls: Sequence[Call], workers: int
+    method: str,
+    function: Callable[..., Any],
+    settings: FunctionSettings,
+    owner: Owner,
+    calls: Sequence[Call],
+    workers: int,
 ) -> JobHandle:
     run, environment = _prepare(method, settings)
     uploaded = run.root if run.uploads_directory else None
     setup = settings.get("setup")
-    entries, paths = bundle.pickle_calls(function, calls, setup=setup, working_dir=uploaded, environment=environment)
-    plan = _plan(settings, paths, len(calls), workers)
+    code = bundle.pickle_calls(
+        function, calls, setup=setup, working_dir=uploaded, environment=environment, first=owner.first_sources
+    )
+    plan = _plan(settings, code.paths, len(calls), workers)
     run.kind = {"function": {"calls": len(calls)}}
-    return runs.start(run, getattr(function, "__name__", "function"), plan, entries)
+    return runs.start(run, getattr(function, "__name__", "function"), plan, code.entries)
 
 
-def _submit_to_kept_worker(function: Callable[..., Any], settings: FunctionSettings, call: Call) -> JobHandle:
+def _submit_to_kept_worker(
+    function: Callable[..., Any], settings: FunctionSettings, owner: Owner, call: Call
+) -> JobHandle:
     from orch.sdk.kept_worker import kept_workers  # most programs do without
-    from orch.sdk.launch.functions.fingerprint import fingerprint
+    from orch.sdk.launch.functions.fingerprint import fingerprint, settings_key
 
     run, environment = _prepare("submit()", settings)
     uploaded = run.root if run.uploads_directory else None
     setup = settings.get("setup")
-    code, arguments = bundle.pickle_kept_call(
-        function, call, setup=setup, working_dir=uploaded, environment=environment
-    )
     client = (settings.get("cluster") or cluster.current()).client
+    worker = owner.worker_for(settings_key(run, client), setup, kept_workers.KeptWorker)
+    code, arguments = bundle.pickle_kept_call(
+        function,
+        call,
+        setup=setup,
+        working_dir=uploaded,
+        environment=environment,
+        first=owner.first_sources,
+        earlier=worker.argument_uses,
+    )
+    name = getattr(function, "__name__", "function")
 
     def start() -> JobHandle:
         milliseconds = math.ceil(_keep_seconds(settings) * 1000)
         run.kind = {"kept_worker": {"keep_warm": f"{milliseconds}ms"}}
         plan: Plan = {**_plan(settings, code.paths, calls=0, workers=1), "keep_warm": True}
-        return runs.start(run, getattr(function, "__name__", "function"), plan, code.entries)
+        return runs.start(run, name, plan, code.entries)
 
-    return kept_workers.submit(client, arguments, lambda: fingerprint(run, code, client), start)
+    return worker.submit(name, arguments, code.bindings, lambda: fingerprint(run, code, client), start)

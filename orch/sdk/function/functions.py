@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar, Unpack, cast
 
 from orch.formats.decorated import RecognizedFunction
 from orch.model.values import DEFAULT_PARALLEL
+from orch.sdk.function.owner import Owner
 from orch.task.calls.standin import IN_CALL
 
 if TYPE_CHECKING:
@@ -31,9 +32,10 @@ T = TypeVar("T")
 class Function(RecognizedFunction, Generic[P, R]):
     """A function that can run on the cluster. Calling it directly runs it here."""
 
-    def __init__(self, function: Callable[P, R], settings: FunctionSettings) -> None:
+    def __init__(self, function: Callable[P, R], settings: FunctionSettings, owner: Owner | None = None) -> None:
         super().__init__(function, settings.get("setup"))
         self._settings = settings
+        self._owner = owner or Owner()
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R:
         return cast(R, super().__call__(*args, **kwargs))
@@ -50,8 +52,8 @@ class Function(RecognizedFunction, Generic[P, R]):
         raise habits.missing(f"the orch function {own_name}", name, habits.OF_FUNCTIONS, own_name)
 
     def options(self, **settings: Unpack[FunctionSettings]) -> Function[P, R]:  # type: ignore[override]
-        """The same function with other settings."""
-        return Function(self._function, _checked({**self._settings, **settings}))
+        """The same function with other settings. Copies with equal settings share a kept worker."""
+        return Function(self._function, _checked({**self._settings, **settings}), self._owner.for_copy())
 
     @overload
     def submit(self: Function[P, Coroutine[Any, Any, T]], *args: P.args, **kwargs: P.kwargs) -> JobHandle[T]: ...
@@ -61,7 +63,7 @@ class Function(RecognizedFunction, Generic[P, R]):
         """Start one call; `result()` of the job returns its value. With `keep_warm`, calls share a job and a worker."""
         from orch.sdk.function.function_runs import start_call
 
-        return start_call(self._function, self._settings, (args, kwargs))
+        return start_call(self._function, self._settings, self._owner, (args, kwargs))
 
     @overload
     def map(
@@ -73,7 +75,7 @@ class Function(RecognizedFunction, Generic[P, R]):
         """Start a call for each item, at most `max_parallel` at a time; iterating the job gives the values."""
         from orch.sdk.function.function_runs import start_map
 
-        return start_map(self._function, self._settings, iterables, max_parallel)
+        return start_map(self._function, self._settings, self._owner, iterables, max_parallel)
 
 
 def _checked(settings: FunctionSettings) -> FunctionSettings:

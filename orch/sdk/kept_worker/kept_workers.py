@@ -1,68 +1,127 @@
-"""Sends the calls of functions with `keep_warm` to this program's kept workers, and starts a worker when none fits."""
+"""Sends the calls of a function with `keep_warm` to its worker, and replaces a worker that no longer fits."""
 
 from __future__ import annotations
 
 import base64
 import functools
+import logging
 import secrets
 import threading
-from collections.abc import Callable
+from collections import deque
+from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import Final
+from dataclasses import dataclass
+from typing import Final, final
 
 from orch.model.errors import Forbidden, NotFound, OrchError, Unavailable, UserError
 from orch.model.run_data.names import PART_BYTES, argument_part
 from orch.model.runs.calls import INLINE_ARGUMENT_BYTES
 from orch.sdk.client import api
-from orch.sdk.client.sync_client import Client
 from orch.sdk.jobs.handle import JobHandle
 from orch.sdk.kept_worker.kept_call import KeptCall
+from orch.sdk.kept_worker.leases import Lease
+from orch.sdk.launch.functions.bindings import FIRST_PREFIX, Binding, NeedsWorker, WorkerBindings
+from orch.sdk.launch.functions.bundle import ArgumentUses, pickled_with_parts
 from orch.sdk.launch.retries import patiently
 from orch.sdk.launch.transfers import Meter
 from orch.task.calls import heads
 
+log: Final = logging.getLogger("orch.sdk")
+
 STARTS: Final = 3
 """A new job rejects its first call only if it is stopped at once, or if that call comes very late."""
 MAX_REMEMBERED: Final = 1000
-"""A forgotten worker leaves by itself. A function whose global changes for each call would grow the table forever."""
 
-_jobs: Final[dict[str, JobHandle]] = {}
-"""By fingerprint, oldest first."""
-_starting: Final = threading.Lock()
+_started: Final[deque[str]] = deque(maxlen=MAX_REMEMBERED)
+"""The fingerprints of this program's newest workers. They only decide whether a new worker is announced."""
 
 
-def submit(client: Client, arguments: bytes, identify: Callable[[], str], start: Callable[[], JobHandle]) -> KeptCall:
-    """Add a call to the job whose fingerprint `identify` returns. `start` registers such a job. Raises: OrchError."""
-    fingerprint = identify()
-    job = _jobs.get(fingerprint)
-    position = None
-    if job is not None:
-        with suppress(
-            Forbidden
-        ):  # another token has scaled or retried the job, which now takes only that token's calls
-            position = _add_call(job, arguments)
-    starts = 0
-    while job is None or position is None:
-        if starts == STARTS:
-            raise Unavailable("each new worker was stopped before it got the call: see `orch ls`, and submit again")
-        starts += 1
-        with _starting:  # threads that submit at once share one worker
-            newest = _jobs.get(fingerprint)
-            if newest is None or newest is job:
-                newest = start()
-                _remember(fingerprint, newest, is_unchanged=identify() == fingerprint)
-        job = newest
-        position = _add_call(job, arguments)
-    return KeptCall(job.client, job.id, job.namespace, job.eval_id, position=position)
+@dataclass
+class _Job:
+    """A worker's job, and what the worker has. The fingerprint is empty if that is unknown."""
+
+    lease: Lease
+    fingerprint: str
+    bindings: WorkerBindings
 
 
-def _remember(fingerprint: str, job: JobHandle, *, is_unchanged: bool) -> None:
-    """If a file has changed during the upload, the job's content is unknown, and no later call may go there."""
-    _jobs.pop(fingerprint, None)
-    if is_unchanged:
-        _jobs[fingerprint] = job
-    if len(_jobs) > MAX_REMEMBERED:
-        del _jobs[next(iter(_jobs))]
+@final
+class KeptWorker:
+    """The worker of one function, which is one job at a time."""
+
+    def __init__(self) -> None:
+        self.argument_uses = ArgumentUses()
+        self._job: _Job | None = None
+        self._lock = threading.Lock()  # threads that submit at once share one job
+
+    def submit(
+        self,
+        name: str,
+        arguments: bytes,
+        bindings: Sequence[Binding],
+        identify: Callable[[], str],
+        start: Callable[[], JobHandle],
+    ) -> KeptCall:
+        """Add a call of the function `name`. `identify` gives the fingerprint, and `start` registers a job for it.
+
+        Raises: OrchError.
+        """
+        fingerprint = identify()
+        ended = None
+        while True:
+            with self._lock:
+                job = self._job
+                reason = self._reason_to_start(fingerprint, bindings, ended)
+                if job is None or reason:
+                    if reason:
+                        log.warning("%s starts a new worker, without the state of earlier calls: %s", name, reason)
+                    return self._start(arguments, bindings, fingerprint, identify, start)
+                prefix = job.bindings.prefix
+            # If another token has scaled or retried the job, the job takes only that token's calls.
+            with suppress(Forbidden):
+                if call := _submit(job.lease.job, prefix + arguments):
+                    return call
+            ended = job
+
+    def _reason_to_start(self, fingerprint: str, bindings: Sequence[Binding], ended: _Job | None) -> str:
+        """Why an earlier worker cannot make the call; empty if the worker can, or if there was none."""
+        job = self._job
+        if job is None:
+            return "the earlier worker belongs to another function object" if fingerprint in _started else ""
+        if job is ended:
+            return f"the worker of job {job.lease.job.id} has left, or takes no more calls"
+        if job.fingerprint != fingerprint:
+            return "its code, a global, an uploaded file or an input has changed"
+        try:
+            job.bindings.update(bindings, pickled_with_parts)
+        except NeedsWorker as variable:
+            return f"{variable} was set again"
+        return ""
+
+    def _start(
+        self,
+        arguments: bytes,
+        bindings: Sequence[Binding],
+        fingerprint: str,
+        identify: Callable[[], str],
+        start: Callable[[], JobHandle],
+    ) -> KeptCall:
+        """Replace the job. The lock is held until the new job has the call, so no other thread replaces it first."""
+        for _ in range(STARTS):
+            if self._job is not None:
+                self._job.lease.end()  # the new worker may need the old worker's GPU
+            job = self._job = _Job(Lease(start()), "", WorkerBindings(bindings))
+            if identify() == fingerprint:  # or else a file has changed during the upload
+                job.fingerprint = fingerprint
+                _started.append(fingerprint)
+            if call := _submit(job.lease.job, FIRST_PREFIX + arguments):
+                return call
+        raise Unavailable("each new worker was stopped before it got the call: see `orch ls`, and submit again")
+
+
+def _submit(job: JobHandle, arguments: bytes) -> KeptCall | None:
+    position = _add_call(job, arguments)
+    return None if position is None else KeptCall(job.client, job.id, job.namespace, job.eval_id, position=position)
 
 
 def _add_call(job: JobHandle, arguments: bytes) -> int | None:

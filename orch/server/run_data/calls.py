@@ -160,12 +160,14 @@ class CallLogs:
 
     async def serve(self, request: CallRequest) -> Grant | OutcomePage:
         """On the leader."""
-        is_read = request.exchange is None and request.submission is None
+        is_read = request.exchange is None and request.submission is None and not request.closes
         if is_read and (log := await self._collected(request.job)) is not None:
             return await self._page(log, request)
         log, job = await self._open(request.job)
         if request.submission is not None:
             return self._if_leading(log, await self._submit(log, job, request.submission))
+        if request.closes:
+            return self._if_leading(log, await self._close(log, job))
         exchange = request.exchange
         if exchange is None:
             return self._if_leading(log, await self._page(log, request))
@@ -315,6 +317,15 @@ class CallLogs:
                     return Grant()
                 await self._append(log, replace(entry, previous=log.head))
         return Grant(calls=(kept.calls.calls_by_key[submission.key],))
+
+    async def _close(self, log: _Log, job: Job) -> Grant:
+        """Take no further call, so that the job's kept worker leaves once the accepted calls have outcomes."""
+        if log.kept is None:
+            raise BadRequest(f"job {job.id!r} does not run a function with keep_warm, so it takes no further calls")
+        async with log.lock:
+            if not log.kept.calls.is_closed:
+                await self._append(log, LogEntry(previous=log.head, round=log.queue.round, closes=True))
+        return Grant()
 
     async def _publish(self, log: _Log, job: Job) -> None:
         """No worker gets a response, and so none succeeds, until the array's manifests are committed."""

@@ -121,6 +121,23 @@ def test_a_call_reaches_a_waiting_worker_and_its_reader_with_two_writes(single):
     assert sorted(record.is_upload for record in kept.entries() if "." not in record.name) == [False, True]
 
 
+def test_a_closed_job_makes_its_accepted_calls_and_then_dismisses_its_worker(single):
+    kept = Kept(single)
+    kept.submit("a")
+    for _ in range(2):
+        single.client.put("/v1/calls/close", {}, job="kept")
+    assert (kept.submit("b"), kept.exchange().result().calls) == ((), (0,))
+    assert not kept.exchange(0, wait=10).result(8).should_wait
+
+
+def test_closing_a_job_dismisses_its_waiting_worker(single):
+    kept = Kept(single)
+    waiting = kept.exchange(wait=10)
+    kept.await_waiting_worker()
+    single.client.put("/v1/calls/close", {}, job="kept")
+    assert not waiting.result(8).should_wait
+
+
 def test_the_next_round_makes_only_the_calls_without_an_outcome(single):
     kept = Kept(single)
     kept.submit("a")
@@ -325,7 +342,7 @@ def test_every_view_of_jobs_shows_an_idle_worker(single, run, monkeypatch):
     assert {row["ID"]: row["KeepsWorker"] for row in single.client.get("/v1/ui/jobs").data["Items"]}["kept"]
 
 
-@pytest.mark.parametrize("path", ["/v1/calls/submit", "/v1/blob/private-arguments-1"])
+@pytest.mark.parametrize("path", ["/v1/calls/submit", "/v1/calls/close", "/v1/blob/private-arguments-1"])
 def test_only_the_submitter_sends_calls_and_arguments(single, monkeypatch, path):
     Kept(single)
     monkeypatch.setattr(Snapshot, "job", lambda *_: SimpleNamespace(nomad_token_id="other", create_index=1))

@@ -18,9 +18,9 @@ def without_days(text: str) -> str:
 
 def in_hours(settings: Mapping[str, Any], declared: type) -> dict[str, Any]:
     """The settings with no duration in days. The class that has `declared` the settings says which are durations."""
-    durations = {name for name, hint in declared.__annotations__.items() if _is_duration(hint)}
+    hints = declared.__annotations__
     return {
-        name: without_days(value) if name in durations and isinstance(value, str) else value
+        name: without_days(value) if isinstance(value, str) and _is_duration(hints.get(name)) else value
         for name, value in settings.items()
     }
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import dis
 import functools
+import importlib.util
 import io
 import itertools
 import json
@@ -16,7 +17,7 @@ import marshal
 import random
 import sys
 import types
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -24,10 +25,13 @@ from typing import Any, Final, NamedTuple
 
 import cloudpickle
 
+from orch.common.imported_files import is_installed, load_of
 from orch.model.errors import BadRequest
 from orch.sdk.launch.functions import modules
 from orch.sdk.launch.functions.arguments import Arguments, Call
+from orch.sdk.launch.functions.bindings import Binding
 from orch.sdk.launch.functions.module_state import ModuleState, TaskEnvironment
+from orch.sdk.launch.functions.sources import source_of
 from orch.sdk.launch.uploads import libraries, upload
 from orch.task.calls import picklers, pickling, program
 from orch.task.calls.standin import by_name, is_named
@@ -47,6 +51,23 @@ class Bundle(NamedTuple):
 
     entries: upload.Files
     paths: list[str]
+    script: str
+    """The entry at which the working directory has the caller's script, if it has."""
+    loads: list[int]
+    """Identifies the import or reload of each own module."""
+    bindings: list[Binding]
+
+
+@dataclass
+class ArgumentUses:
+    """What the arguments of a kept function's calls have referred to so far.
+
+    A new worker gets all of it, so that calls whose arguments alternate between two classes share a worker.
+    """
+
+    modules: set[str] = field(default_factory=set)
+    definitions: set[str] = field(default_factory=set)
+    names: set[str] = field(default_factory=set)
 
 
 def _public_names() -> dict[int, str]:
@@ -66,6 +87,7 @@ class _Uses:
     """The names of functions and classes, and the names in pickled code."""
     files: set[str] = field(default_factory=set)
     generators: set[str] = field(default_factory=set)
+    bindings: list[Binding] = field(default_factory=list)
     public_names: dict[int, str] = field(default_factory=_public_names)
     """These objects travel as `orch.NAME`, because the node's release may have them in another module."""
 
@@ -147,17 +169,30 @@ class _Pickler(picklers.Pickler):
     def _function(self, function: types.FunctionType, reduced: tuple[Any, ...]) -> tuple[Any, ...]:
         """A function by value has its module's real globals where the task has that module; else a copy."""
         _, (code, copied, *_), (attributes, slots), *_ = reduced
-        module, used = function.__globals__.get("__name__"), slots["__globals__"]
+        module, used = function.__globals__.get("__name__", ""), slots["__globals__"]
         self._uses.files.add(code.co_filename)
         self._uses.modules.update(one or function.__globals__.get("__package__") or "" for one in _imports(code))
-        if not isinstance(module, str) or by_name(module, "__dict__") is not function.__globals__:
-            return _by_value(code, copied, attributes, slots)
-        if module == "__main__":
+        has_module = isinstance(module, str) and by_name(module, "__dict__") is function.__globals__
+        if has_module and module == "__main__":
             copied = _Namespace(module) if self._defines else copied
-        elif "__file__" in used or any(getattr(one, "__module__", None) == module for one in used.values()):
+        elif has_module and _needs_module(module, used):
             self._uses.modules.add(module)
             copied, slots = _Namespace(module), {**slots, "__globals__": {}}
+        if self._defines:
+            self._note_bindings(function, slots["__globals__"], is_main=has_module and module == "__main__")
         return _by_value(code, copied, attributes, slots)
+
+    def _note_bindings(self, function: types.FunctionType, used: dict[str, object], *, is_main: bool) -> None:
+        for name, value in used.items():
+            self._uses.bindings.append(Binding(name, value, ("__main__", name) if is_main else None))
+        for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
+            with suppress(ValueError):  # the variable has no value yet
+                self._uses.bindings.append(Binding(name, cell.cell_contents))
+
+
+def _needs_module(module: str, used: dict[str, object]) -> bool:
+    """Whether a function by value that uses these globals of its module needs the module itself."""
+    return "__file__" in used or any(getattr(value, "__module__", None) == module for value in used.values())
 
 
 def _submodules(values: Sequence[object], names: set[str]) -> Iterator[types.ModuleType]:
@@ -230,7 +265,22 @@ def _module_state(own: modules.OwnModules, uses: _Uses, environment: TaskEnviron
     for name, module in loaded.items():
         uses.generators.update(f"{name}.{key}" for key, value in vars(module).copy().items() if type(value) in kinds)
     state = ModuleState(loaded, environment, pickled)
-    return picklers.dumps(state.for_task(uses.names))
+    data = picklers.dumps(state.for_task(uses.names))
+    uses.bindings += state.bindings
+    return data
+
+
+def _traceback_lines(files: Iterable[str], own: modules.OwnModules) -> dict[str, list[str]]:
+    """The lines of the files whose code travels by value."""
+    loaded = {module.__file__: module for module in own.loaded().values()}
+    lines = {}
+    for name in sorted(files):
+        source = source_of(loaded[name]) if name in loaded else None
+        if source is not None:
+            lines[name] = io.StringIO(importlib.util.decode_source(source)).readlines()
+        elif not is_installed(name):
+            lines[name] = linecache.getlines(name)
+    return lines
 
 
 def _main_names(base: Path) -> tuple[dict[str, object], str]:
@@ -247,11 +297,15 @@ def pickle_calls(
     setup: Callable[[], Any] | None = None,
     working_dir: Path | None = None,
     environment: TaskEnvironment | None = None,
+    first: modules.FirstSources | None = None,
 ) -> Bundle:
-    """The input of a function run, apart from the files of `working_dir`. Raises: BadRequest."""
+    """The input of a function run, apart from the files of `working_dir`. Raises: BadRequest.
+
+    `first` is what earlier submissions of the function have found, and gains what this one finds.
+    """
     uses = _Uses()
     arguments = _pickled_calls(calls, uses)
-    bundle = _bundle(function, setup, arguments, working_dir, environment, uses)
+    bundle = _bundle(function, setup, arguments, working_dir, environment, uses, first)
     if uses.generators and len(calls) > 1:
         log.warning(
             "the function uses a random generator (%s) that was created outside it, so its calls draw the same "
@@ -268,6 +322,8 @@ def pickle_kept_call(
     setup: Callable[[], Any] | None,
     working_dir: Path | None,
     environment: TaskEnvironment,
+    first: modules.FirstSources | None = None,
+    earlier: ArgumentUses | None = None,
 ) -> tuple[Bundle, bytes]:
     """The input of a kept worker that can make this call, and the call's pickled arguments. Raises: BadRequest."""
     uses = _Uses()
@@ -276,8 +332,28 @@ def pickle_kept_call(
         _Pickler(buffer, uses, defines=False).dump(call)
     except Exception as error:  # any class may raise anything while it is pickled
         raise _unpicklable(call, 0, error, uses) from error
+    _share_uses(uses, earlier or ArgumentUses())
     no_arguments = {"arguments": b"", "offsets": b""}  # the worker writes each call's arguments to these files
-    return _bundle(function, setup, no_arguments, working_dir, environment, uses), buffer.getvalue()
+    return _bundle(function, setup, no_arguments, working_dir, environment, uses, first), buffer.getvalue()
+
+
+def _share_uses(uses: _Uses, earlier: ArgumentUses) -> None:
+    """Add what this call's arguments use to what earlier arguments have used, and the other way round."""
+    earlier.modules |= uses.modules
+    earlier.definitions.update(uses.definitions)
+    earlier.names |= uses.names
+    uses.modules |= earlier.modules
+    uses.names |= earlier.names
+    definitions = {name: by_name("__main__", name) for name in sorted(earlier.definitions)}
+    uses.definitions = {name: value for name, value in definitions.items() if callable(value)}
+
+
+def pickled_with_parts(value: object) -> tuple[bytes, list[object]]:
+    """A pickle as of an argument, and the objects in that pickle. Raises: BadRequest."""
+    buffer = io.BytesIO()
+    pickler = _Pickler(buffer, _Uses(), defines=False)
+    _dump(pickler, value, "a global variable that the function uses")
+    return buffer.getvalue(), [part for _, part in pickler.memo.copy().values()]
 
 
 def _bundle(
@@ -287,9 +363,11 @@ def _bundle(
     working_dir: Path | None,
     environment: TaskEnvironment | None,
     uses: _Uses,
+    first: modules.FirstSources | None,
 ) -> Bundle:
     """`uses` has what the pickles in the files `arguments` refer to."""
-    own, buffer, base = modules.OwnModules(), io.BytesIO(), (working_dir or Path.cwd()).resolve()
+    own = modules.OwnModules({} if first is None else first)
+    buffer, base = io.BytesIO(), (working_dir or Path.cwd()).resolve()
     pickler, what = _Pickler(buffer, uses, defines=True), "the function, or a global variable that it uses,"
     _dump(pickler, (function, setup, dict(uses.definitions)), what)
     try:
@@ -301,13 +379,14 @@ def _bundle(
         entries, paths = own.entries(base)
     except OSError as error:
         raise BadRequest(f"cannot upload the function's modules: {error}; list the file in .gitignore") from error
-    sources = {name: linecache.getlines(name) for name in sorted(uses.files) if not modules.is_installed(Path(name))}
     data = {
         "function": buffer.getvalue(),
         "variables": state,
-        "sources": json.dumps(sources).encode(),
+        "sources": json.dumps(_traceback_lines(uses.files, own)).encode(),
         **arguments,
     }
     entries |= {f"lib/{program.DIRECTORY}/{name}": content for name, content in data.items()}
     entries |= libraries.library(Path(cloudpickle.__file__).parent, "cloudpickle")  # an image may have none
-    return Bundle({**entries, f"{STANDIN}/orch.py": STANDIN_SOURCE.encode()}, paths)
+    entries[f"{STANDIN}/orch.py"] = STANDIN_SOURCE.encode()
+    loads = sorted(load_of(module).number for module in own.loaded().values())
+    return Bundle(entries, paths, script, loads, uses.bindings)

@@ -7,6 +7,7 @@ taken again for each call, from the same sources as the upload, so no kind of ed
 
 from __future__ import annotations
 
+import functools
 import hashlib
 import json
 import os
@@ -16,6 +17,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from orch.common.imported_files import SourceFile
 from orch.model.errors import BadRequest, NotFound
 from orch.model.run_data.data_refs import DataRef
 from orch.sdk.client import api
@@ -24,12 +26,13 @@ from orch.sdk.launch.functions.bundle import Bundle
 from orch.sdk.launch.pins.packages import packages_of
 from orch.sdk.launch.settings.run_data_settings import DataSettings
 from orch.sdk.launch.settings.run_options import RunOptions
-from orch.sdk.launch.uploads.git_state import git_text
 from orch.sdk.launch.uploads.project_files import Stamp, stamp_of, survey
+from orch.sdk.launch.uploads.upload import Files, without_sources
 from orch.sdk.launch.uploads.upload_index import is_settled
+from orch.task.calls import program
 
-_CONSTANT: Final = "lib/cloudpickle/"
-"""These files of a bundle are read once by each program."""
+_IGNORED: Final = ("lib/cloudpickle/", f"lib/{program.DIRECTORY}/sources")
+"""Each program reads cloudpickle once. `sources` has the lines for tracebacks, of code that is compared as a pickle."""
 _WITH_FILES: Final = ("include", "pip", "requirements")
 """The settings that can upload files without a working directory."""
 _digests: Final[dict[str, tuple[Stamp, str]]] = {}
@@ -38,21 +41,26 @@ _digests: Final[dict[str, tuple[Stamp, str]]] = {}
 
 def fingerprint(run: RunOptions, bundle: Bundle, client: Client) -> str:
     """Equal for two calls only if one worker may make both. Raises: BadRequest, OrchError."""
-    # The bundle has the set-up, and the client stands for the cluster.
-    settings = {name: value for name, value in run.settings.items() if name not in ("setup", "cluster")}
     try:
         facts = [
-            (client.address, client.token, client.namespace, client.region),
-            settings,
+            settings_key(run, client),
             run.variables,
             bundle.paths,
+            bundle.loads,
             list(_entries(bundle.entries)),
-            list(_project(run)),
+            list(_project(run, bundle)),
             list(_versions(run, client)),
         ]
     except OSError as error:
         raise BadRequest(f"cannot upload {error.filename}: {error.strerror}; omit the file with exclude=") from None
     return hashlib.sha256(json.dumps(facts, default=_plain).encode()).hexdigest()
+
+
+def settings_key(run: RunOptions, client: Client) -> str:
+    """Equal for the copies of a function that may share a worker."""
+    # The bundle has the set-up, and the client stands for the cluster.
+    settings = {name: value for name, value in sorted(run.settings.items()) if name not in ("setup", "cluster")}
+    return json.dumps([client.address, client.token, client.namespace, client.region, settings], default=_plain)
 
 
 def _plain(value: object) -> object:
@@ -62,12 +70,19 @@ def _plain(value: object) -> object:
     return getattr(value, "id", None) or repr(value)
 
 
-def _entries(entries: Mapping[str, bytes | Path]) -> Iterator[tuple[str, str]]:
+def _entries(entries: Files) -> Iterator[tuple[str, str]]:
     for name, content in sorted(entries.items()):
         if isinstance(content, Path):
             yield name, _file_digest(str(content), stamp_of(content.stat()))
-        elif not name.startswith(_CONSTANT):
+        elif isinstance(content, SourceFile):
+            yield name, _source_digest(content)
+        elif not name.startswith(_IGNORED):
             yield name, hashlib.sha256(content).hexdigest()
+
+
+@functools.lru_cache(maxsize=10_000)
+def _source_digest(data: bytes) -> str:
+    return hashlib.sha256(data).hexdigest()
 
 
 def _file_digest(path: str, stamp: Stamp) -> str:
@@ -83,8 +98,8 @@ def _file_digest(path: str, stamp: Stamp) -> str:
     return digest
 
 
-def _project(run: RunOptions) -> Iterator[object]:
-    """The uploaded part of the working directory, its commit, and the packages to install."""
+def _project(run: RunOptions, bundle: Bundle) -> Iterator[object]:
+    """The packages to install, and the uploaded files apart from the code that the caller has loaded."""
     settings = run.settings
     if not (run.uploads_directory or any(settings.get(name) for name in _WITH_FILES)):
         return
@@ -100,12 +115,12 @@ def _project(run: RunOptions) -> Iterator[object]:
         include=settings.get("include", ()),
         exclude=[*settings.get("exclude", ()), *(f"./{path}" for path in inputs)],
     )
+    tree = without_sources(tree, bundle.entries)
+    tree.files.pop(bundle.script.removeprefix("code/"), None)  # its code is in the function's pickle
     for name, stamp in sorted(tree.files.items()):
         with suppress(FileNotFoundError):  # such as an editor's temporary file
             yield name, _file_digest(f"{tree.root}/{name}", stamp)
     yield sorted(tree.directories), sorted(tree.links.items())
-    if run.uploads_directory:
-        yield git_text(root, "rev-parse", "--verify", "--quiet", "HEAD")
 
 
 def _versions(run: RunOptions, client: Client) -> Iterator[object]:

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Mapping
-from pathlib import Path
 from typing import TypeAlias
 
+from orch.common.imported_files import is_installed
 from orch.model.errors import BadRequest
-from orch.sdk.launch.functions.modules import is_installed
 from orch.task.calls.values import ABSENT, look_up
 from orch.task.calls.variables import CALLER, NODE
 
@@ -40,7 +39,7 @@ def check_names(sides: Sides) -> None:
 def _exists_in_own_module(name: str) -> bool:
     module = next((prefix for prefix in _prefixes(name) if prefix in sys.modules), "")
     file = getattr(sys.modules.get(module), "__file__", None)
-    if module == "__main__" or (file and is_installed(Path(file))):
+    if module == "__main__" or (file and is_installed(file)):
         return False
     attributes = name.removeprefix(module).split(".")[1:]
     return look_up(module, attributes) is not ABSENT

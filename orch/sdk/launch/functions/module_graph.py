@@ -26,9 +26,11 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
-from pathlib import Path
 from types import ModuleType
 from typing import Final
+
+from orch.common.imported_files import SourceFile
+from orch.sdk.launch.functions.sources import source_of
 
 Key = tuple[str, str]
 """A module, and the name of one of its globals."""
@@ -79,9 +81,9 @@ def is_store(node: ast.AST) -> bool:
     return isinstance(getattr(node, "ctx", None), ast.Store)
 
 
-def _statements(path: Path) -> list[ast.stmt]:
+def _statements(source: bytes) -> list[ast.stmt]:
     """The top-level statements that an import runs."""
-    body = ast.parse(path.read_bytes()).body
+    body = ast.parse(source).body
     return [statement for statement in body if not _is_main_guard(statement)]
 
 
@@ -102,24 +104,22 @@ def _locals(function: _Function) -> set[str]:
 
 
 def graph_of(modules: Mapping[str, ModuleType]) -> ModuleGraph:
-    """The graph of these modules. A graph is cached until a file changes, because a program may submit many runs."""
-    versions = set()
-    for name, module in modules.items():
-        with suppress(OSError):
-            versions.add((name, module, Path(module.__file__ or "").stat().st_mtime_ns))
-    return _graph(frozenset(versions))
+    """The graph of these modules, which is cached because a program may submit many runs. Raises: BadRequest."""
+    return _graph(frozenset((name, module, source_of(module)) for name, module in modules.items()))
 
 
 @functools.lru_cache(maxsize=4)
-def _graph(versions: frozenset[tuple[str, ModuleType, int]]) -> ModuleGraph:
-    return ModuleGraph({name: module for name, module, _ in versions})
+def _graph(versions: frozenset[tuple[str, ModuleType, SourceFile | None]]) -> ModuleGraph:
+    modules = {name: module for name, module, _ in versions}
+    return ModuleGraph(modules, {name: source for name, _, source in versions if source is not None})
 
 
 class ModuleGraph:
     """Answers what the code of the user's imported `modules` sets and reads."""
 
-    def __init__(self, modules: Mapping[str, ModuleType]) -> None:
+    def __init__(self, modules: Mapping[str, ModuleType], sources: Mapping[str, bytes]) -> None:
         self.modules = modules
+        self.sources = sources
         self._packages = {name.rsplit(".", count)[0] for name in modules for count in range(name.count(".") + 1)}
         """The modules, and the packages above them."""
         self._cached_reads = functools.cache(self._reads)
@@ -137,11 +137,9 @@ class ModuleGraph:
         """The functions that set or fill a global."""
         self._standard_names: set[str] = set()
         """The dotted names in the standard library that the code uses without an import of that very name."""
-        for name, module in modules.items():
-            path = Path(module.__file__ or "")
-            with suppress(OSError, SyntaxError, ValueError, RecursionError):  # no source to judge by
-                if path.suffix == ".py":
-                    self._add(name, _statements(path))
+        for name, source in sources.items():
+            with suppress(SyntaxError, ValueError, RecursionError):  # no source to judge by
+                self._add(name, _statements(source))
 
     def _add(self, module: str, statements: list[ast.stmt]) -> None:
         """Add one module's top-level statements to the graph."""

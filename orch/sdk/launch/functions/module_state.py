@@ -30,9 +30,10 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import PurePath
 from types import CodeType, FunctionType, MemberDescriptorType, ModuleType
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from orch.model.errors import BadRequest
+from orch.sdk.launch.functions.bindings import Binding
 from orch.sdk.launch.functions.global_sides import Sides, chosen_side
 from orch.sdk.launch.functions.module_graph import FUNCTIONS, Key, Reads, dotted, graph_of, in_scope, is_store
 from orch.task.calls.import_reads import describes_process
@@ -103,12 +104,12 @@ class ModuleState:
         self._graph = graph_of(modules)
         self._environment = environment
         self._pickled = pickled
-        self._assignments = set(_assigned_by_program(modules))
+        self.bindings: list[Binding] = []
+        """The caller's objects behind the variables that `for_task` has sent."""
+        self._assignments = set(_assigned_by_program(modules, self._graph.sources))
         """The paths that code outside their module assigns to, as in `config.RATE = 1`."""
         self._assigned = {(module, path[0]) for module, path in self._assignments}
         """The globals at the start of those paths."""
-        self._own_targets = functools.cache(lambda module: list(_targets(vars(modules[module]))))
-        """Gives the attributes and items that a module's own source assigns to."""
         self._importers: dict[Key, list[Key]] = {}
         """For each global, the names that `from ... import` has bound to that global in other modules."""
         for key in self._graph.imports:
@@ -150,6 +151,7 @@ class ModuleState:
             pending = self._reached(names) - done
         variables = self._without_partial_state(variables, modules_with_unsent_state)
         _note_shared_objects(variables)
+        self.bindings = [_binding(variable) for variable in variables if variable.pieces]
         return variables
 
     def _without_partial_state(self, variables: list[Variable], modules: Collection[str]) -> list[Variable]:
@@ -213,14 +215,21 @@ class ModuleState:
             conditions = [node.test for node in code if isinstance(node, ast.If)]
             if conditions:
                 yield _Slot(module, (name, "__code__"), conditions)
+            # After a reload, a module that has imported the definition by name still has the earlier definition.
+            for slot in self._importer_slots(key):
+                if getattr(look_up(slot.module, slot.path), "__module__", None) == module:
+                    yield slot
             return
 
         if (_is_special(name) and name != "__version__") or self._is_imported(key):
             return
         yield _Slot(module, (name,), code)
-        if definitions:
-            return
-        # After `from config import RATE` and `config.RATE = 1`, the importer still has the earlier value.
+        if not definitions:
+            yield from self._importer_slots(key)
+
+    def _importer_slots(self, key: Key) -> Iterator[_Slot]:
+        """After `from config import RATE` and `config.RATE = 1`, the importer still has the earlier value."""
+        value = _value_of(key)
         for importer in self._importers.get(key, ()):
             has_own_slot = importer in self._graph.writers or importer in self._assigned
             if _value_of(importer) is not value and not has_own_slot:
@@ -239,7 +248,8 @@ class ModuleState:
         # An attribute that a function or another module assigns is a slot too, without code that the import runs.
         targets = [path for owner, path in self._assignments if owner == module and path[0] == name]
         own_names = (name, "cls") if isinstance(definition, ast.ClassDef) else (name,)
-        targets += [(name, *rest) for root, *rest in self._own_targets(module) if root in own_names]
+        own_targets = _targets_in(self._graph.sources.get(module, ""))
+        targets += [(name, *rest) for root, *rest in own_targets if root in own_names]
         for path in sorted(targets):
             if _is_plain_attribute(module, path[:2]):
                 code.setdefault(path[:2], [])
@@ -347,6 +357,15 @@ def _value_of(key: Key) -> object:
     """The caller's present value of a global, or ABSENT."""
     module, name = key
     return look_up(module, (name,))
+
+
+def _binding(variable: Variable) -> Binding:
+    """A running worker can be given a plain global, if the side is certain and the value has no secret."""
+    is_callers = variable.is_literal or (variable.side == CALLER and not variable.sources)
+    has_secret = any(isinstance(piece, str) for piece in variable.pieces)
+    is_plain = len(variable.path) == 1 and not variable.aliases
+    address = (variable.module, variable.path[0]) if is_callers and is_plain and not has_secret else None
+    return Binding(variable.name, look_up(variable.module, variable.path), address)
 
 
 def _note_shared_objects(variables: Sequence[Variable]) -> None:
@@ -484,11 +503,17 @@ def _field_slots(module: str, path: tuple[str, ...], definition: ast.ClassDef) -
             yield _Slot(module, (*path, method, "__kwdefaults__"), computed_fields)
 
 
-def _assigned_by_program(modules: Mapping[str, ModuleType]) -> Iterator[tuple[str, tuple[str, ...]]]:
+def _assigned_by_program(
+    modules: Mapping[str, ModuleType], sources: Mapping[str, bytes]
+) -> Iterator[tuple[str, tuple[str, ...]]]:
     """What the script, the notebook or another module assigns to, as in `config.RATE = 1`: a module and a path."""
-    for namespace in (vars(sys.modules["__main__"]), *map(vars, modules.values())):
+    main = vars(sys.modules["__main__"])
+    script = "".join(linecache.getlines(str(main.get("__file__", ""))))
+    programs: list[tuple[dict[str, Any], str | bytes]] = [(main, script)]
+    programs += [(vars(modules[name]), source) for name, source in sources.items()]
+    for namespace, source in programs:
         others = modules.keys() - {namespace.get("__name__")}
-        for root, *path in _targets(namespace):
+        for root, *path in _targets(namespace, source):
             owner = namespace.get(root, modules.get(root))
             # In `project.config.RATE = 1`, the owner is the innermost module.
             while isinstance(owner, ModuleType) and path[1:] and isinstance(vars(owner).get(path[0]), ModuleType):
@@ -500,16 +525,16 @@ def _assigned_by_program(modules: Mapping[str, ModuleType]) -> Iterator[tuple[st
                 yield owner.__module__, (*owner.__qualname__.split("."), *path)
 
 
-def _targets(namespace: Mapping[str, object]) -> Iterator[list[str]]:
+def _targets(namespace: Mapping[str, object], source: str | bytes) -> Iterator[list[str]]:
     """The attributes and items that a module's source assigns to. IPython keeps its cells in `In`."""
     cells = namespace.get("In")
-    script = "".join(linecache.getlines(str(namespace.get("__file__", ""))))
-    for source in (script, *(cells if isinstance(cells, list) else ())):
-        yield from _targets_in(str(source))
+    yield from _targets_in(source)
+    for cell in cells if isinstance(cells, list) else ():
+        yield from _targets_in(str(cell))
 
 
 @functools.lru_cache(maxsize=10_000)
-def _targets_in(source: str) -> list[list[str]]:
+def _targets_in(source: str | bytes) -> list[list[str]]:
     targets = []
     with suppress(SyntaxError, ValueError):
         for node in ast.walk(ast.parse(source)):

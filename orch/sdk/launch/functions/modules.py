@@ -1,6 +1,7 @@
 """The user's own modules that a function needs, as files of the run's input.
 
 A module is the user's own unless it is in the standard library or in a site directory. A package travels whole.
+A module that the caller has imported travels as it was imported (`sources.py`), whatever has become of its file.
 """
 
 from __future__ import annotations
@@ -14,17 +15,19 @@ import pkgutil
 import sys
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from types import ModuleType
-from typing import Final
+from typing import Any, Final, TypeAlias
 
+from orch.common.imported_files import PROVIDED, SourceFile, is_installed, read_source
+from orch.sdk.launch.functions.sources import source_of
 from orch.sdk.launch.uploads.project_files import files_of
+from orch.sdk.launch.uploads.upload import size_of
+from orch.task.calls.pickling import log_once
 
 log: Final = logging.getLogger("orch.sdk")
 
-SITE_DIRECTORIES: Final = frozenset({"site-packages", "dist-packages"})
-PROVIDED: Final = frozenset({"__main__", "__mp_main__", "orch", "cloudpickle"})
 DYNAMIC_IMPORTS: Final = frozenset({"import_module", "__import__"})
 ANY_MODULE: Final = "*"
 """Stands for the import of a name that is computed."""
@@ -33,35 +36,51 @@ LARGE_BYTES: Final = 16 << 20
 ELSEWHERE: Final = "lib/own"
 """The entries of modules that are outside the working directory."""
 
+Contents: TypeAlias = dict[Path, SourceFile | Path]
+"""By path: the source of each module, and each other file, which is read at the upload."""
+
+
+@dataclass
+class FirstSeen:
+    """The modules of a package that the caller has not imported, as a function's first submission has found them.
+
+    A local call would import such a module once, and no later edit would reach the program.
+    """
+
+    locations: dict[Path, bool]
+    """The result of `_locations`."""
+    sources: dict[Path, dict[Path, SourceFile]] = field(default_factory=dict)
+    """By location and path."""
+
+
+FirstSources: TypeAlias = dict[str, FirstSeen]
+"""By top-level name."""
+
 
 @dataclass(frozen=True)
 class Package:
-    """A top-level module or package. `files` lists the files of each location."""
+    """A top-level module or package. `files` has the files of each location; a single module is its own location."""
 
     name: str
-    files: Mapping[Path, tuple[Path, ...]]
+    files: Mapping[Path, Contents]
+    loaded: Mapping[str, ModuleType]
 
     def sizes(self) -> Counter[Path]:
         """The size of each file."""
-        return Counter({path: path.stat().st_size for paths in self.files.values() for path in paths})
+        contents = (pair for files in self.files.values() for pair in files.items())
+        return Counter({path: size_of(content) for path, content in contents})
 
-
-def is_installed(path: Path) -> bool:
-    """Whether a file belongs to the interpreter or to an installed package."""
-    libraries = (Path(sys.base_prefix, one) for one in ("lib", "lib64", "Lib", "DLLs"))
-    return not SITE_DIRECTORIES.isdisjoint(path.parts) or any(map(path.is_relative_to, libraries))
-
-
-def _imports(path: Path) -> frozenset[str]:
-    """A file's imports, by top-level name."""
-    status = path.stat()
-    return _scan(path, status.st_mtime_ns, status.st_size)
+    def imports(self) -> Iterator[frozenset[str]]:
+        """The imports of each module."""
+        for files in self.files.values():
+            yield from (_imports(content) for content in files.values() if isinstance(content, SourceFile))
 
 
 @functools.lru_cache(maxsize=10_000)
-def _scan(path: Path, *version: int) -> frozenset[str]:
+def _imports(source: bytes) -> frozenset[str]:
+    """A module's imports, by top-level name."""
     try:
-        tree = ast.parse(path.read_bytes())
+        tree = ast.parse(source)
     except (SyntaxError, ValueError, RecursionError):  # such as a template; importing it fails in the task as here
         return frozenset()
     imports: set[str] = set()
@@ -76,41 +95,98 @@ def _scan(path: Path, *version: int) -> frozenset[str]:
     return frozenset(one.partition(".")[0] for one in imports)
 
 
-def _loaded(top: str) -> dict[str, Path]:
-    """The files of a package's imported modules."""
-    return {
-        name: Path(file).absolute()
-        for name, module in tuple(sys.modules.items())
-        if name.partition(".")[0] == top and isinstance(file := getattr(module, "__dict__", {}).get("__file__"), str)
-    }
+def _loaded(top: str) -> dict[str, ModuleType]:
+    """A package's imported modules that have a file."""
+    prefix = f"{top}."
+    modules = {name: module for name, module in sys.modules.copy().items() if name == top or name.startswith(prefix)}
+    return {name: module for name, module in modules.items() if isinstance(_file_of(module), str)}
 
 
-def _locations(name: str) -> list[Path]:
-    """The file or the directories of an own module; none for any other name. Imports nothing."""
+def _file_of(module: object) -> Any:
+    return getattr(module, "__dict__", {}).get("__file__")
+
+
+def _locations(name: str) -> dict[Path, bool]:
+    """The file or the directories of an own module, each with whether it is a directory. Imports nothing."""
     if name in PROVIDED or not name.isidentifier():
-        return []
+        return {}
     try:
         spec = importlib.util.find_spec(name)
     except (ImportError, ValueError):
-        return []
+        return {}
     if spec is None:
-        return []
-    places = spec.submodule_search_locations or ([spec.origin] if spec.origin and spec.has_location else [])
-    paths = dict.fromkeys(Path(one).absolute() for one in places)
-    return [path for path in paths if path.exists() and not is_installed(path)]
+        return {}
+    directories = spec.submodule_search_locations
+    places = directories or ([spec.origin] if spec.origin and spec.has_location else [])
+    paths = [path for path in (Path(place).absolute() for place in places) if not is_installed(path)]
+    if directories:
+        return {path.resolve(): True for path in paths}
+    return {path.parent.resolve() / path.name: False for path in paths}
 
 
-def _package(name: str) -> Package | None:
-    files: dict[Path, tuple[Path, ...]] = {}
-    for location in _locations(name):
-        root = location.resolve()
-        if root.is_file():
-            files[location.parent.resolve() / location.name] = (location.parent.resolve() / location.name,)
-        elif next(root.rglob("*.py"), None) is not None:  # any directory would pass for a namespace package
-            imported = (path.resolve() for path in _loaded(name).values())  # also what is generated and ignored
-            found = {*files_of(root), *(path for path in imported if path.is_relative_to(root))}
-            files[root] = tuple(sorted(path for path in found if path.is_file()))
-    return Package(name, files) if files else None
+def _package(name: str, first: FirstSources) -> Package | None:
+    """Raises: BadRequest, OSError."""
+    seen = first.get(name)
+    locations = seen.locations if seen and name not in sys.modules else _locations(name)
+    if not locations:
+        return None
+    seen = seen or FirstSeen(locations)
+    loaded = _loaded(name)
+    files: dict[Path, Contents] = {}
+    for location, is_directory in locations.items():
+        imported = _imported_files(location, loaded) if is_directory else _imported_file(location, loaded.get(name))
+        if is_directory:  # any directory would pass for a namespace package
+            paths = files_of(location) if next(location.rglob("*.py"), None) else []
+        else:
+            paths = [] if imported else [location]
+        others = [path for path in paths if path not in imported and path.is_file()]
+        contents = _first_contents(others, seen.sources.setdefault(location, {}), imported) | imported
+        if contents:
+            files[location] = contents
+    if not files:
+        return None
+    first[name] = seen
+    return Package(name, files, loaded)
+
+
+def _imported_file(path: Path, module: ModuleType | None) -> Contents:
+    """A compiled extension has no source, and is read at the upload."""
+    source = None if module is None else source_of(module)
+    if source is None:
+        return {path: path} if module is not None and path.is_file() else {}
+    return {path: source}
+
+
+def _imported_files(directory: Path, loaded: Mapping[str, ModuleType]) -> Contents:
+    """The files of the loaded modules in a package's directory, also those that are generated and ignored."""
+    contents: Contents = {}
+    for module in loaded.values():
+        path = Path(_file_of(module))
+        places = (path.parent.resolve() / path.name, path.resolve()) if path.is_symlink() else (path.resolve(),)
+        for place in places:
+            if place.is_relative_to(directory):
+                contents |= _imported_file(place, module)
+    return contents
+
+
+def _first_contents(paths: Iterable[Path], sources: dict[Path, SourceFile], imported: Contents) -> Contents:
+    """The files that the caller has not imported. `sources` has the modules among them, and gains the new ones."""
+    contents: Contents = {}
+    for path in paths:
+        if path.suffix != ".py":
+            contents[path] = path
+        elif path not in sources:
+            sources[path] = read_source(path)
+        elif path.stat().st_mtime_ns != sources[path].mtime_ns and path.read_bytes() != sources[path]:
+            log_once(
+                f"{path} has changed, but calls keep the version of their function's first submission. To use the "
+                "change, define the function again, or import the module in this program"
+            )
+    for path, source in sources.copy().items():
+        # A package would hide the module `NAME.py` that the caller has imported.
+        if not (path.name == "__init__.py" and path.parent.with_suffix(".py") in imported):
+            contents[path] = source
+    return contents
 
 
 def _importable() -> Iterator[str]:
@@ -123,12 +199,13 @@ def _importable() -> Iterator[str]:
 class OwnModules:
     """The own modules that some code imports, directly or through other own modules."""
 
-    def __init__(self) -> None:
+    def __init__(self, first: FirstSources) -> None:
+        self._first = first
         self.packages: list[Package] = []
         self._seen: set[str] = set()
 
     def add(self, names: Iterable[str]) -> None:
-        """Raises: OSError."""
+        """Raises: BadRequest, OSError."""
         named, guessed = {one.partition(".")[0] for one in names}, set[str]()
         while named or guessed:
             is_named = bool(named)
@@ -137,14 +214,13 @@ class OwnModules:
             self._seen.add(name)
             if name == ANY_MODULE:
                 guessed.update(_importable())
-            elif (package := _package(name) if is_named else _small_package(name)) is not None:
+            elif (package := (_package if is_named else _small_package)(name, self._first)) is not None:
                 self.packages.append(package)
-                sources = (path for paths in package.files.values() for path in paths if path.suffix == ".py")
-                (named if is_named else guessed).update(*(_imports(path) for path in sources))
+                (named if is_named else guessed).update(*package.imports())
 
     def loaded(self) -> dict[str, ModuleType]:
         """The modules of the packages that the caller has imported."""
-        return {name: sys.modules[name] for package in self.packages for name in _loaded(package.name)}
+        return {name: module for package in self.packages for name, module in package.loaded.items()}
 
     def entries(self, base: Path) -> tuple[dict[str, bytes | Path], list[str]]:
         """The input's files, and the directories to import from. A module below `base` keeps its place there."""
@@ -153,17 +229,17 @@ class OwnModules:
             _warn_if_large(package)
             entries.update(_metadata(package.name))
             for location, files in package.files.items():
-                name = package.name if location.is_dir() else f"{package.name}.{location.name.partition('.')[2]}"
+                name = f"{package.name}.{location.name.partition('.')[2]}" if location in files else package.name
                 is_inside = name == location.name and location.parent.is_relative_to(base)
                 parent = Path("code", location.parent.relative_to(base)).as_posix() if is_inside else ELSEWHERE
                 paths[parent] = None
-                for path in files:
-                    entries[Path(parent, name, path.relative_to(location)).as_posix()] = path
+                for path, content in files.items():
+                    entries[Path(parent, name, path.relative_to(location)).as_posix()] = content
         return entries, sorted({*paths, *([ELSEWHERE] if entries else [])}, key=lambda one: (one == "code", one))
 
 
-def _small_package(name: str) -> Package | None:
-    if (package := _package(name)) is None or package.sizes().total() <= LARGE_BYTES:
+def _small_package(name: str, first: FirstSources) -> Package | None:
+    if (package := _package(name, first)) is None or package.sizes().total() <= LARGE_BYTES:
         return package
     log.warning("package %s is large, so it is not uploaded; if calls need it, name it in an import statement", name)
     return None

@@ -313,6 +313,8 @@ class RunOptions:
         warn_of_named_copies(client, namespace, tree)
         git = git_state.state_of(self.root) if self.uploads_directory else None
         repository = git_directory(self.root, git, tree) if git else {}
+        if git:  # a run whose modules are not those of the commit has a dirty commit
+            git = git._replace(changed={*git.changed, *upload.differing_sources(self.root, entries)})
         entries = {**entries, **repository, **saving}
         files_to_send = upload.Upload(plan, entries, tree, shown_as or command_line(plan, name))
         job_id = self._job_id(name)

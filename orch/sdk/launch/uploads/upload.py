@@ -2,19 +2,21 @@
 
 from __future__ import annotations
 
+import dataclasses
 import functools
 import heapq
 import io
 import json
 import os
 import time
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, TypeAlias, final
 
 from msgspec.structs import replace
 
+from orch.common.imported_files import SourceFile
 from orch.common.platform import WINDOWS
 from orch.common.run_data.packing import MIN_PACK_BYTES, FileShrank, Packer
 from orch.common.run_data.transfer import BATCH_BYTES, Sender, Sink
@@ -47,11 +49,14 @@ Files: TypeAlias = Mapping[str, bytes | Path]
 
 @final
 class Upload:
-    """A working directory's tree, and further files. The tree decides about the paths that it has or excludes."""
+    """A working directory's tree, and further files.
+
+    The tree decides about the paths that it has or excludes, except that a module's source replaces the tree's file.
+    """
 
     def __init__(self, plan: Mapping[str, object], files: Files, tree: Tree, command: str = "") -> None:
         self._command = command
-        self._tree = tree
+        self._tree = tree = without_sources(tree, files)
         self._files: dict[str, bytes | Path] = {
             **libraries.task_package(),
             task_entry.PLAN: json.dumps(plan).encode(),
@@ -61,7 +66,7 @@ class Upload:
             if top != "code" or not (name in tree or tree.excludes(name)):
                 self._files[path] = content
         self._tree_bytes = sum(stamp[0] for stamp in tree.files.values())
-        self._bytes = self._tree_bytes + sum(map(_size_of, self._files.values()))
+        self._bytes = self._tree_bytes + sum(map(size_of, self._files.values()))
 
     @property
     def is_large(self) -> bool:
@@ -130,6 +135,10 @@ class Upload:
                 content = remaining.pop(name)
                 if isinstance(content, Path):
                     pack_file(packer, path, os.fsencode(content))
+                elif isinstance(content, SourceFile):
+                    mode = 0o644 if WINDOWS else content.mode & MODE_BITS
+                    entry = Entry(path, Kind.FILE, mode, content.mtime_ns, len(content))
+                    packer.add_file(entry, io.BytesIO(content).read)
                 else:
                     packer.add_file(Entry(path, mtime_ns=now, size=len(content)), io.BytesIO(content).read)
             packer.end_pack()
@@ -160,8 +169,38 @@ class Upload:
         return [*unchanged, *entries]
 
 
-def _size_of(content: bytes | Path) -> int:
+def size_of(content: bytes | Path) -> int:
     return content.stat().st_size if isinstance(content, Path) else len(content)
+
+
+def _sources_in_tree(files: Files) -> dict[str, SourceFile]:
+    """The sources of modules, by their names in the working directory."""
+    below = ((path.removeprefix("code/"), content) for path, content in files.items() if path.startswith("code/"))
+    return {name: content for name, content in below if isinstance(content, SourceFile)}
+
+
+def without_sources(tree: Tree, files: Files) -> Tree:
+    """The tree without the modules whose sources are among `files`, and without packages that would hide those."""
+    names = _sources_in_tree(files).keys()
+    if not names:
+        return tree
+    replaced = {*names, *(f"{name.removesuffix('.py')}/__init__.py" for name in names)}
+    return dataclasses.replace(
+        tree,
+        files={name: stamp for name, stamp in tree.files.items() if name not in replaced},
+        links={name: target for name, target in tree.links.items() if name not in replaced},
+    )
+
+
+def differing_sources(root: Path, files: Files) -> Iterator[str]:
+    """The names of the modules whose files in the working directory are not what is uploaded."""
+    for name, source in _sources_in_tree(files).items():
+        try:
+            is_same = (root / name).read_bytes() == source
+        except OSError:
+            is_same = False
+        if not is_same:
+            yield name
 
 
 def pack_file(packer: Packer, path: bytes, source: bytes) -> Stamp:

@@ -174,6 +174,16 @@ async def submit_call(server: Server, query: Query) -> Any:
     return {"Call": grant.calls[0] if grant.calls else None}
 
 
+@call("/v1/calls/close", needs=DELETE_BLOBS, is_json=False, gives=None, params=JOB, work=WorkClass.WAITING)
+async def close_calls(server: Server, query: Query) -> None:
+    """Let the job of a kept worker take no further call. The worker exits once it has made the accepted calls.
+
+    Only the token that has registered the job may do so.
+    """
+    await _demand_submitter(server, query)
+    await server.call_logs.ask(to_server.EXCHANGE_CALLS, CallRequest(job=job_of(query), closes=True))
+
+
 def _submission_of(body: bytes) -> Submission:
     if len(body) > MAX_SUBMISSION_BYTES:
         raise TooLarge(f"the call has more than {MAX_SUBMISSION_BYTES} bytes: store its arguments as blobs")

@@ -55,7 +55,7 @@ def project(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.syspath_prepend(tmp_path)
     monkeypatch.setenv("KEPT_SECRET", "first")
-    monkeypatch.setattr(kept_workers, "submit", lambda client, arguments, identify, start: identify())
+    monkeypatch.setattr(kept_workers.KeptWorker, "submit", lambda *given: given[-2]())
     importlib.invalidate_caches()
     made = Project(tmp_path)
 
@@ -83,7 +83,10 @@ EDITS = {
     "a global of the function": ({}, lambda p: p.names.update(FACTOR=3), True),
     "an unused global": ({}, lambda p: p.names.update(OTHER=3), False),
     "a global of a module": ({}, lambda p: setattr(sys.modules["helper"], "RATE", 2), True),
-    "a module's file": ({}, lambda p: p.write("helper.py", HELPER.replace("n RATE", "n-RATE")), True),
+    "a module's file": ({}, lambda p: p.write("helper.py", HELPER.replace("n RATE", "n-RATE")), False),
+    "an uploaded module's file": (WHOLE, lambda p: p.write("helper.py", HELPER.replace("n RATE", "n-RATE")), False),
+    "a deleted module": (WHOLE, lambda p: (p.root / "helper.py").unlink(), False),
+    "a reload": ({}, lambda p: importlib.reload(sys.modules["helper"]), True),
     "a setting": ({}, lambda p: p.settings.update(memory="2GiB"), True),
     "a variable": ({"env": {"A": "1"}}, lambda p: p.settings["env"].update(A="2"), True),
     "a secret's value": ({}, lambda p: os.environ.update(KEPT_SECRET="second"), True),
@@ -165,14 +168,13 @@ def test_a_link_that_gets_another_target_needs_a_new_worker(project):
     assert project.fingerprint() != before
 
 
-@cases("settings, needs_worker", whole_directory=(WHOLE, True), included_files=({"include": ["data"]}, False))
-def test_a_new_commit_with_an_upload_of(project, settings, needs_worker):
+def test_a_commit_that_changes_no_file_keeps_the_worker(project):
     git = ["git", "-c", "user.name=orch", "-c", "user.email=orch@localhost", "-c", "commit.gpgsign=false"]
     subprocess.run([*git, "init", "-q"], check=True)
-    project.settings |= settings
+    project.settings |= WHOLE
     before = project.fingerprint()
     subprocess.run([*git, "commit", "-q", "--allow-empty", "-m", "Change no file"], check=True)
-    assert (project.fingerprint() != before) == needs_worker
+    assert project.fingerprint() == before
 
 
 def test_a_conda_environment_counts_although_its_file_is_not_uploaded(project):
@@ -220,8 +222,11 @@ def test_only_named_data_is_looked_up_and_in_the_namespace_of_the(project, of_ru
 def test_a_digest_is_remembered_only_if_a_further_write_would_change_the_stamp(project, monkeypatch, is_settled):
     monkeypatch.setattr(fingerprint, "is_settled", lambda *_: is_settled)
     monkeypatch.setattr(fingerprint, "stamp_of", lambda _: (0, 0, 0, 0))
+    project.write("assets/__init__.py", "")
+    project.write("assets/words", "a")
+    exec("def load():\n    import assets", project.names)
     before = project.fingerprint()
-    project.write("helper.py", f"{HELPER}# written within the same tick")
+    project.write("assets/words", "written within the same tick")
     assert (project.fingerprint() == before) == is_settled
 
 

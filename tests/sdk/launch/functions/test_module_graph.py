@@ -1,6 +1,6 @@
 """Which statements set a module's global, and what those statements read."""
 
-import os
+import importlib
 import urllib.parse
 import xml.dom.minidom
 from pathlib import Path
@@ -144,11 +144,12 @@ def test_implicit_imports_for_a(load, source, submodules):
     assert graph_of(load({"conf": source})).implicit_submodules() == [module.__name__ for module in submodules]
 
 
-def test_the_graph_is_kept_until_a_file_changes(load):
+def test_the_graph_is_kept_until_a_module_is_reloaded(load):
     modules = load({"conf": "X = 1", "broken": "A = 1", "deleted": "B = 1"})
-    assert graph_of(modules) is graph_of(modules)
-    for name, source in (("conf", "Y = 1"), ("broken", "A =")):
+    graph = graph_of(modules)
+    for name, source in (("conf", "Y = 10"), ("broken", "A =")):
         Path(modules[name].__file__).write_text(source)
-        os.utime(modules[name].__file__, (5, 5))
     Path(modules["deleted"].__file__).unlink()
-    assert list(graph_of(modules).writers) == [("conf", "Y")]
+    assert graph_of(modules) is graph
+    importlib.reload(modules["conf"])
+    assert set(graph_of(modules).writers) == {("conf", "Y"), ("broken", "A"), ("deleted", "B")}

@@ -77,7 +77,7 @@ def test_a_failure_that_no_single_argument_repeats_names_the_call():
 def test_a_kept_worker_gets_the_module_of_an_argument_but_not_the_argument(load, tmp_path):
     shapes = load({"shapes": "class Box: pass"})["shapes"]
     bundle, arguments = kept_call(repr, shapes.Box(), working_dir=tmp_path)
-    assert (bundle.entries["code/shapes.py"].name, bundle.entries[f"{DATA}/arguments"]) == ("shapes.py", b"")
+    assert (bundle.entries["code/shapes.py"], bundle.entries[f"{DATA}/arguments"]) == (b"class Box: pass", b"")
     (box,), keywords = pickling.loads(arguments)
     assert (type(box), keywords) == (shapes.Box, {})
 

@@ -40,6 +40,10 @@ class Feature:
     imports: list = field(default_factory=list)
     changes: list = field(default_factory=list)
     """Statements of the main program before the work."""
+    after_first_call: list = field(default_factory=list)
+    """Statements between a first call and the compared call. The local program makes that first call too."""
+    edited_by_caller: list = field(default_factory=list)
+    """The paths that the main program changes itself, which are no result of the run."""
     probes: dict = field(default_factory=dict)
     """Expressions by key, whose values are compared."""
     effects: list = field(default_factory=list)
@@ -114,19 +118,27 @@ class Case:
         files["main.py"] = imports + work + "".join(f"{line}\n" for line in lines)
         return files
 
+    @property
+    def _function_settings(self):
+        return {name: value for name, value in self.settings.items() if name != "max_parallel"}
+
     def _first_call(self):
-        if "keep_warm" not in self.settings:
+        later = self.all("after_first_call")
+        if "keep_warm" not in self.settings and not later:
             return []
-        call = f"orch.function(work, **{self.settings!r}).submit(0).result(600)"
-        return ["if 'ORCH_ADDR' in os.environ:", "    import orch", f"    {call}"]
+        remote = ["import orch", f"function = orch.function(work, **{self._function_settings!r})"]
+        remote.append("function.submit(0).result(600)")
+        local = ["else:", "    work(0)"] if later else []
+        return ["if 'ORCH_ADDR' in os.environ:", *(f"    {line}" for line in remote), *local, *later]
 
     def _ending(self):
         direct = ["item = int(os.environ.get('ORCH_ARRAY_INDEX', 0))", "probe.report(work(item))"]
         if self.form not in CALLS:
             return [*direct, self.option("ending", "")]
-        settings = self.settings
-        workers = settings.pop("max_parallel", None)
-        remote = ["import orch", f"function = orch.function(work, **{settings!r})"]
+        settings = self._function_settings
+        workers = self.settings.get("max_parallel")
+        is_defined = self._first_call() and not self.option("defines_again")
+        remote = [] if is_defined else ["import orch", f"function = orch.function(work, **{settings!r})"]
         if self.form == "map":
             remote += [
                 f"for seen in function.map({list(self.items)}, max_parallel={workers}).results(600):",

@@ -5,7 +5,7 @@ from random import Random
 from typing import NamedTuple
 
 from tests.sdk.launch.oracle.case import Case
-from tests.sdk.launch.oracle.features import files, git, modules, neighbours, pins, process, worker_ends
+from tests.sdk.launch.oracle.features import callers, files, git, modules, neighbours, pins, process, worker_ends
 
 
 class Kind(NamedTuple):
@@ -37,19 +37,28 @@ KINDS = {
     "kept": Kind(0, ("function",), (modules.state, modules.sharing, modules.code, process.kept), is_mixed=False),
     "worker ends": Kind(0, ("map", "array"), (worker_ends.ending_worker,), is_mixed=False),
     "neighbours": Kind(0, ("function",), (neighbours.shared_worker,), is_mixed=False),
+    "edited code": Kind(0, ("function", "function", "map"), (callers.edited_code,), is_mixed=False),
+    "kept state": Kind(0, ("function",), (callers.kept_state,), is_mixed=False),
 }
 WORKER_END_SEEDS = range(10_031, 1 << 64, 200)
 NEIGHBOUR_SEEDS = range(10_011, 1 << 64, 40)
 KEPT_SEEDS = range(10_000, 1 << 64, 20)
+EDITED_CODE_SEEDS = range(10_003, 1 << 64, 20)
+KEPT_STATE_SEEDS = range(10_007, 1 << 64, 20)
+_KINDS_BY_SEED = {
+    KEPT_SEEDS: "kept",
+    EDITED_CODE_SEEDS: "edited code",
+    KEPT_STATE_SEEDS: "kept state",
+    WORKER_END_SEEDS: "worker ends",
+    NEIGHBOUR_SEEDS: "neighbours",
+}
 """A weight would change the kinds of the regression seeds, which are all lower."""
 
 
 def generate(seed):
     random = Random(seed)
     (name,) = random.choices(list(KINDS), [kind.weight for kind in KINDS.values()])
-    name = "kept" if seed in KEPT_SEEDS else name
-    name = "neighbours" if seed in NEIGHBOUR_SEEDS else name
-    name = "worker ends" if seed in WORKER_END_SEEDS else name
+    name = next((kind for seeds, kind in _KINDS_BY_SEED.items() if seed in seeds), name)
     form = random.choice(KINDS[name].forms)
     own = (process.start_and_exit, *KINDS[name].generators)
     features = []

@@ -1,7 +1,7 @@
 """Compares the two results of a case. The rules come from the manual, and use no code of orch."""
 
 import re
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 ABSENT = "(absent)"
@@ -71,10 +71,17 @@ def _is_below(path, roots):
     return any(f"{path}/".startswith(f"{root}/") for root in roots)
 
 
+def _without(tree, paths):
+    return {path: value for path, value in tree.items() if path not in paths}
+
+
 def judge(case, before, local, remote):
     """The differences that no message names, and the messages that are missing or needless."""
     if not remote.seen:
         return [Fault("the program", "a result", f"exit code {remote.code}")]
+    own_edits = case.all("edited_by_caller")
+    before = _without(before, own_edits)
+    local, remote = (replace(result, tree=_without(result.tree, own_edits)) for result in (local, remote))
     files = _item_files if case.form in ("array", "map") else _files
     return [
         *_observations(case, local, remote),

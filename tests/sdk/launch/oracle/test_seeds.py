@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.sdk.launch.oracle.generate import KEPT_SEEDS, WORKER_END_SEEDS, generate
+from tests.sdk.launch.oracle.generate import EDITED_CODE_SEEDS, KEPT_SEEDS, KEPT_STATE_SEEDS, WORKER_END_SEEDS, generate
 from tests.sdk.launch.oracle.report import check
 from tests.sdk.launch.oracle.testbed import open_testbed
 from tests.support.marks import needs_isolation
@@ -52,7 +52,14 @@ NEIGHBOURS = {
     10451: "an argument beyond the memory",
 }
 """Seeds with kept calls that must not fail, each with the call beside them."""
-SAMPLE = (*NEIGHBOURS, *range(33), *KEPT_SEEDS[:6], *WORKER_END_SEEDS[1:3])
+SAMPLE = (
+    *NEIGHBOURS,
+    *range(33),
+    *KEPT_SEEDS[:6],
+    *EDITED_CODE_SEEDS[:6],
+    *KEPT_STATE_SEEDS[:6],
+    *WORKER_END_SEEDS[1:3],
+)
 
 
 def _parameter(seed):

@@ -67,6 +67,7 @@ ADMITTED = {
     "GET /v1/calls": FILE_READERS,
     "PUT /v1/calls": set(),
     "PUT /v1/calls/submit": SUBMITTERS,
+    "PUT /v1/calls/close": SUBMITTERS,
     "PUT /v1/calls/cancel": SUBMITTERS,
     "GET /v1/history/jobs": {"list-jobs"},
     "GET /v1/history/expiry": READERS,

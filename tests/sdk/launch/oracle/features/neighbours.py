@@ -69,7 +69,7 @@ def shared_worker(random, form):
     after = random.choices(["quick", "blob"], k=random.randint(1, 3))
     yield Feature(
         f"kept calls beside {label}",
-        is_plain="time_limit" not in settings,  # a call that comes after half of the limit starts another job
+        is_plain=troubles == ["raise"],  # the other troubles cost a process, and the next call says so
         files={"neighbours.py": PROGRAM},
         changes=["import neighbours", f"print(neighbours.values({[*before, *troubles, *after]!r}, {settings!r}))"],
     )

@@ -110,7 +110,7 @@ def reuse(random, form):
 
 def kept(random, form):
     """A call from before the program's changes has started a kept worker, which must not serve the changed program."""
-    yield Feature("kept worker", settings={"keep_warm": "2s"})
+    yield Feature("kept worker", settings={"keep_warm": "10m"})
     if random.random() < 0.4:
         yield Feature(
             "file written between two calls",
