@@ -9,7 +9,7 @@ from orch.common.protocols.messages import CallRequest
 from orch.core.state.run_data import stored
 from orch.model.encoding.codec import unpack
 from orch.model.errors import BadRequest
-from orch.model.run_data.stored import DataSweep
+from orch.model.run_data.stored import DataCommit, DataSweep
 from orch.model.runs.calls import Exchange, LogEntry, Outcome, PrintedOutput, Submission
 from orch.sdk.jobs.handle import JobHandle
 from orch.sdk.kept_worker import kept_workers
@@ -79,7 +79,8 @@ def test_a_call_and_its_outcome_are_one_write_each_and_their_deletions_share_a_w
     for number in range(5):
         submit(single, str(number), b"a")
         finish(single, number)
-    assert len(proposals) == 10
+    writes = [type(command) for (command,) in proposals if isinstance(command, DataCommit | DataSweep)]
+    assert writes == [DataCommit] * 10
     kept_workers._add_call(JobHandle(single.client, "kept", "default"), bytes(100_000))
     finish(single, 5, 6)
     wait_until(lambda: not records(single, "arguments"))
