@@ -15,6 +15,7 @@ from orch.sdk.jobs.handle import JobHandle
 from orch.sdk.launch.functions import bundle, global_sides
 from orch.sdk.launch.functions.arguments import Call
 from orch.sdk.launch.functions.module_state import TaskEnvironment
+from orch.sdk.launch.functions.withholding import withhold
 from orch.sdk.launch.settings.array_items import check_max_parallel
 from orch.sdk.launch.settings.run_checks import item_stop, timeout_seconds
 from orch.sdk.launch.settings.run_inputs import Volume
@@ -133,6 +134,7 @@ def _start(
     code = bundle.pickle_calls(
         function, calls, setup=setup, working_dir=uploaded, environment=environment, first=owner.first_sources
     )
+    code, run.variables = withhold(code, run.variables, os.environ)
     plan = _plan(settings, code.paths, len(calls), workers)
     run.kind = {"function": {"calls": len(calls)}}
     return runs.start(run, getattr(function, "__name__", "function"), plan, code.entries)
@@ -158,6 +160,7 @@ def _submit_to_kept_worker(
         first=owner.first_sources,
         earlier=worker.argument_uses,
     )
+    code, run.variables = withhold(code, run.variables, os.environ)
     name = getattr(function, "__name__", "function")
 
     def start() -> JobHandle:

@@ -17,7 +17,7 @@ import types
 from collections.abc import Callable, Iterator
 from importlib.machinery import ModuleSpec
 
-from . import late_imports
+from . import late_imports, withheld
 from .pickling import WARNINGS, Unpickler, dumps_plain, loads
 from .standin import leading_arguments
 
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from typing import Any
 
 DIRECTORY = "orch_calls"
-"""Below `lib`: the files `function`, `variables`, `sources`, `arguments`, `offsets` and `pieces`."""
+"""Below `lib`: the files `function`, `variables`, `sources`, `arguments`, `offsets`, `pieces` and `gaps`."""
 OFFSET = struct.Struct("<Q")
 """Where a call's record starts in `arguments`. A record is a pickle, or else a count of pickles and their spans."""
 SPAN = struct.Struct("<QQ")
@@ -38,7 +38,7 @@ DATA = f"{LOCAL}/lib/{DIRECTORY}"
 
 def _read(name: str) -> bytes:
     with open(f"{DATA}/{name}", "rb") as file:
-        return file.read()
+        return withheld.filled(file.read(), name, DATA)
 
 
 def load(main: types.ModuleType) -> tuple[Callable[..., Any], Callable[[], Any] | None]:

@@ -56,6 +56,8 @@ class Bundle(NamedTuple):
     loads: list[int]
     """Identifies the import or reload of each own module."""
     bindings: list[Binding]
+    private: list[bytes]
+    """The pickles of the globals that are computed from the caller's environment."""
 
 
 @dataclass
@@ -88,6 +90,7 @@ class _Uses:
     files: set[str] = field(default_factory=set)
     generators: set[str] = field(default_factory=set)
     bindings: list[Binding] = field(default_factory=list)
+    private: list[bytes] = field(default_factory=list)
     public_names: dict[int, str] = field(default_factory=_public_names)
     """These objects travel as `orch.NAME`, because the node's release may have them in another module."""
 
@@ -267,6 +270,7 @@ def _module_state(own: modules.OwnModules, uses: _Uses, environment: TaskEnviron
     state = ModuleState(loaded, environment, pickled)
     data = picklers.dumps(state.for_task(uses.names))
     uses.bindings += state.bindings
+    uses.private += state.private
     return data
 
 
@@ -389,4 +393,4 @@ def _bundle(
     entries |= libraries.library(Path(cloudpickle.__file__).parent, "cloudpickle")  # an image may have none
     entries[f"{STANDIN}/orch.py"] = STANDIN_SOURCE.encode()
     loads = sorted(load_of(module).number for module in own.loaded().values())
-    return Bundle(entries, paths, script, loads, uses.bindings)
+    return Bundle(entries, paths, script, loads, uses.bindings, uses.private)

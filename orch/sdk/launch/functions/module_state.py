@@ -52,6 +52,8 @@ INPUTS: Final = re.compile(
     r"|dotenv_values|BaseSettings|environb?|getenv|expandvars"
 )
 """Names through which a program reads its environment, arguments and files."""
+ENVIRONMENT_READERS: Final = frozenset({"environ", "environb", "getenv"})
+DOTENV_READERS: Final = frozenset({"dotenv_values", "BaseSettings"})
 PLACE: Final = re.compile(
     r"__file__|__path__|__spec__|cuda|mps|xpu|accelerator|is_available|(local_|list_physical_)?devices|(local_)?device_count"
     r"|get_rank|get_world_size|COMM_WORLD|cpu_count|sched_getaffinity|psutil|gethostname|getfqdn|uname|platform|getpid"
@@ -106,6 +108,8 @@ class ModuleState:
         self._pickled = pickled
         self.bindings: list[Binding] = []
         """The caller's objects behind the variables that `for_task` has sent."""
+        self.private: list[bytes] = []
+        """The pickles of the variables that are computed from the caller's environment."""
         self._assignments = set(_assigned_by_program(modules, self._graph.sources))
         """The paths that code outside their module assigns to, as in `config.RATE = 1`."""
         self._assigned = {(module, path[0]) for module, path in self._assignments}
@@ -337,9 +341,21 @@ class ModuleState:
         """The slot's variable with its pickled value, of at most `limit` bytes. Raises: BadRequest."""
         variable = Variable(slot.module, slot.path, side)
         variable.pieces = _without_secrets(self._pickled(value, limit), self._environment.secrets)
+        if self._is_private(slot):
+            self.private += [piece for piece in variable.pieces if isinstance(piece, bytes)]
         importers = self._importers.get((slot.module, slot.path[0]), ())
         variable.aliases = [key for key in importers if _value_of(key) is value]
         return variable
+
+    def _is_private(self, slot: _Slot) -> bool:
+        """Whether the code reads a dotenv file, or a variable of the caller that the job does not show."""
+        reads = self._graph.reads((slot.module, node) for node in slot.code)
+        if reads.words & DOTENV_READERS:
+            return True
+        if not reads.words & ENVIRONMENT_READERS:
+            return False
+        names = reads.strings.intersection(os.environ).difference(self._environment.names)
+        return any(name.endswith("_TOKEN") or not describes_process(name) for name in names)
 
     def _sources(self, slot: _Slot, reads: Reads) -> Iterator[Source]:
         """The statements behind a value, and the functions that may remember what they read for another statement."""

@@ -54,8 +54,8 @@ class RunVariables(NamedTuple):
         if self.secrets and has_regions:
             raise BadRequest(
                 "a run's secrets are stored in one region, so they cannot be combined with regions. Values from the "
-                f"shell and from env files are secrets: omit {', '.join(self.secrets)}, or write out the values that "
-                "others may read in env"
+                "shell and from env files are secrets, also in a function's globals. This run has "
+                f"{', '.join(self.secrets)}: omit them, or write out the values that others may read in env"
             )
         sizes = {name: _size(name, value) for name, value in self.secrets.items()}
         if sum(sizes.values()) > MAX_VARIABLE_BYTES:

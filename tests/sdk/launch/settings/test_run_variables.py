@@ -95,7 +95,7 @@ def test_the_packages_are_read_with_the_values_that_are_known_here(variables):
     a_nul=({"secrets": {"A": "\0"}}, "A has a NUL"),
     bytes_of_another_encoding=({"secrets": ["BYTES"]}, "BYTES is not UTF-8"),
     too_much=({"secrets": {"A": "a", "B": "b" * (MAX_VARIABLE_BYTES - 2)}}, "The largest is B"),
-    regions=({"env_file": "first", "regions": ["a", "b"]}, "omit A, B, C, or pass"),
+    regions=({"env_file": "first", "regions": ["a", "b"]}, "This run has A, B, C: omit them"),
 )
 def test_errors(variables, settings, error):
     with pytest.raises(BadRequest, match=error):

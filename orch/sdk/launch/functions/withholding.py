@@ -1,0 +1,88 @@
+"""Takes the values of the caller's environment out of a function's pickles. `task/calls/withheld.py` puts them back."""
+
+from __future__ import annotations
+
+import base64
+import json
+import re
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+from orch.sdk.launch.functions.bundle import Bundle
+from orch.sdk.launch.settings.run_variables import RunVariables
+from orch.sdk.launch.settings.shell_values import MIN_NAMED_LENGTH, shell_values_in
+from orch.sdk.launch.uploads.upload import Files
+from orch.task.calls import program, withheld
+from orch.task.calls.import_reads import describes_process
+
+MAX_WHOLE_BYTES: Final = 16 << 10
+"""Of the pickles that are withheld whole, together. The rest of a run's 64 KiB is for its other secrets."""
+_DIRECTORY: Final = f"lib/{program.DIRECTORY}"
+_PICKLES: Final = ("function", "variables")
+
+
+def withhold(bundle: Bundle, variables: RunVariables, shell: Mapping[str, str]) -> tuple[Bundle, RunVariables]:
+    """The bundle without the shell's values, and the variables with a secret that has those values.
+
+    A global that is computed from the environment may be encoded, so its whole pickle is withheld.
+    """
+    entries = bundle.entries
+    pickles = {name: _content(entries, name) for name in _PICKLES}
+    sources = _content(entries, "sources")
+    texts = [text for data in pickles.values() for text in _texts_in(data, sources, variables, shell)]
+    wanted = sorted(
+        {*texts, *_smallest(bundle.private)}, key=lambda part: (-len(part), part)
+    )  # a part may contain another
+    if not wanted:
+        return bundle, variables
+    pattern = re.compile(b"(%b)" % b"|".join(map(re.escape, wanted)))
+    numbers: dict[bytes, int] = {}
+    files, gaps = {}, {}
+    for name, data in pickles.items():
+        files[name], gaps[name] = _cut(data, pattern, into=numbers)
+    files[withheld.GAPS] = json.dumps(gaps).encode()
+    secret = b",".join(map(base64.b64encode, numbers)).decode()
+    entries = {**entries, **{f"{_DIRECTORY}/{name}": data for name, data in files.items()}}
+    # A global that is set again would reach a kept worker with a call's arguments, which are not encrypted.
+    bindings = [binding._replace(address=None) for binding in bundle.bindings]
+    secrets = {**variables.secrets, withheld.VARIABLE: secret}
+    return bundle._replace(entries=entries, bindings=bindings), variables._replace(secrets=secrets)
+
+
+def _content(entries: Files, name: str) -> bytes:
+    content = entries[f"{_DIRECTORY}/{name}"]
+    assert isinstance(content, bytes)
+    return content
+
+
+def _texts_in(data: bytes, sources: bytes, variables: RunVariables, shell: Mapping[str, str]) -> list[bytes]:
+    """The values of the shell and of the run's secrets in a pickle, apart from those that the job shows anyway."""
+
+    def is_named(name: str) -> bool:
+        word = name.encode(errors="surrogatepass")
+        return not describes_process(name) and (word in sources or word in data)
+
+    hidden = {name: value for name, value in shell.items() if str(variables.public.get(name)) != value}
+    found = [shell_values_in(data, hidden, is_named), shell_values_in(data, variables.secrets, lambda _: True)]
+    return [value.encode(errors="surrogatepass") for values in found for value in values.values()]
+
+
+def _smallest(pickles: Iterable[bytes]) -> list[bytes]:
+    """As many as fit into the secret."""
+    chosen, size = [], 0
+    distinct = {data for data in pickles if len(data) >= MIN_NAMED_LENGTH}
+    for data in sorted(distinct, key=lambda data: (len(data), data)):
+        size += len(data)
+        if size <= MAX_WHOLE_BYTES:
+            chosen.append(data)
+    return chosen
+
+
+def _cut(data: bytes, pattern: re.Pattern[bytes], *, into: dict[bytes, int]) -> tuple[bytes, list[tuple[int, int]]]:
+    """The data without the pattern's matches, and its gaps. `into` numbers the parts."""
+    pieces = pattern.split(data)
+    gaps, offset = [], 0
+    for before, part in zip(pieces[:-1:2], pieces[1::2], strict=True):
+        offset += len(before)
+        gaps.append((offset, into.setdefault(part, len(into))))
+    return b"".join(pieces[::2]), gaps
