@@ -109,7 +109,7 @@ def test_the_readme_runs_a_script_on_one_machine() -> None:
             cluster.terminate()
             cluster.wait()
         assert "step 90: weight 3.000" in printed
-        assert re.search(r"^train-\w+ .*complete", printed, re.MULTILINE)
+        assert re.search(r"^train-\w+ .*succeeded", printed, re.MULTILINE)
         assert hosts.run("a", "cat project/model.txt") == "3.000\n"
 
 
@@ -152,7 +152,7 @@ def check_nodes_and_examples(hosts: Hosts) -> None:
     hosts.write("a", "report.py", program)
     printed = hosts.run("a", f"set -e; {run}")
     assert "[1, 4, 9]" in printed
-    assert re.search(r"^report .*complete", printed, re.MULTILINE)
+    assert re.search(r"^report .*succeeded", printed, re.MULTILINE)
     titles = hosts.run("a", "ps -o args= -p $(ip netns pids $(ip netns identify) | paste -sd,)")
     assert all(f"ray::Orch{role}" in titles for role in ("Server", "Scheduler", "Node"))
 

@@ -6,6 +6,7 @@ import pytest
 
 from orch.common.clock import Sources
 from orch.model.levels import Release
+from orch.model.runs.run_json import RUN_PROGRAM
 from orch.sdk.client.async_client import AsyncClient
 from tests.support import run_blocks
 from tests.support.cluster import local_cluster, until
@@ -13,8 +14,8 @@ from tests.support.cluster import local_cluster, until
 KEYS = {"orch_input": "manifest", "orch_calls": "3", "orch_array": "true", "orch_secrets": "true"}
 
 
-def job_of(name, **fields):
-    task = {"Name": "t", "Driver": "raw_exec", "Config": {"command": "true"}}
+def job_of(name, *args, **fields):
+    task = {"Name": "t", "Driver": "raw_exec", "Config": {"command": "true", "args": args}}
     group = {"Name": "g", "Tasks": [task], "RestartPolicy": {"Attempts": 0}}
     return {"Job": {"ID": name, "Type": "batch", "TaskGroups": [group], **fields}}
 
@@ -33,7 +34,7 @@ async def test_a_run_goes_to_the_leader_as_keys_until_finalize(tmp_path, monkeyp
             cluster.server, "execute", lambda request, **more: sent.append(request) or execute(request, **more)
         )
         run = {"Array": {"Items": 3}, "OwnsSecrets": True}
-        await api.put("/v1/jobs", job_of("array", Orch={"Run": run}))
+        await api.put("/v1/jobs", job_of("array", RUN_PROGRAM, Orch={"Run": run}))
         assert (sent[0].job["Meta"], sent[0].job["Orch"]) == (KEYS, {})
         before = (await api.get("/v1/job/array")).data
         assert (before["Meta"], before["Orch"]["Run"]) == (KEYS, run)

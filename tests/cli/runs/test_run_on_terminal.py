@@ -125,7 +125,7 @@ def test_mistakes_get_advice_and_start_no_run(terminal):
         "-d train.py": "did you mean -detach?",
         "-m train": "write `python -m MODULE`",
         "-time-limit 2 train.py": "such as 90m, 12h or 2d",
-        "-env UNSET train.py": "a variable that this shell exports",
+        "-env UNSET train.py": "UNSET is not set here: export UNSET",
         "-gpus 1 trian.sh": "there is no file trian.sh",
         "fit.R": "Name its interpreter first",
     }.items():

@@ -138,7 +138,14 @@ def test_the_flags_of_logs_outputs_ls_and_cancel(world, run, tmp_path, monkeypat
     assert single.id not in run("ls").out and single.id in run("ls", "-all").out
 
 
-def test_the_servers_count_jobs_allocations_and_failures(world):
+@pytest.fixture
+def empty_world(tmp_path):
+    with world_of(tmp_path, {"acl_enabled": "1"}) as made:
+        yield made
+
+
+def test_the_servers_count_jobs_allocations_and_failures(empty_world):
+    world = empty_world
     world.finish(batch("bad", "exit 3"))
     world.finish(batch("good", "true"))
     world.submit(batch("live", "exec sleep 300"))
