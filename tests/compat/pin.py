@@ -204,7 +204,7 @@ def record_origins(cluster, project):
 
     first = run("echo 1 > saves/step; echo new > mixed/new", publish=["mixed:mixed"]).wait("complete", timeout=TIMEOUT)
     middle = run("true", after=first).wait("complete", timeout=TIMEOUT)
-    last = run("cp saves/step step", after=middle, resume=first, publish=["step:step:fresh"])
+    last = run("cp saves/step step", after=middle, resume=first, publish=["step:step"])
     last.wait("complete", timeout=TIMEOUT)
     middle.stop(purge=True)
     cluster.data.put("later", f"job:{first.id}:mixed", base="corpus")

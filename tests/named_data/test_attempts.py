@@ -5,7 +5,7 @@ from contextlib import closing
 
 import pytest
 
-from tests.named_data.teams import Team, failure, output, stderr
+from tests.named_data.teams import Team, failure, output
 from tests.support.marks import needs_isolation
 from tests.support.wait import wait_until
 
@@ -31,31 +31,9 @@ def interrupted(team, how, save="true", **options):
     return job, team.data.show("rows").versions[0]
 
 
-@pytest.mark.parametrize("how", ["retry", "move"])
-def test_a_version_names_the_files_of_an_interrupted_attempt(team, how):
-    job, version = interrupted(team, how)
-    assert team.data.inherited_files("rows") == {"first": "earlier attempt"}
-    (warning,) = version.warnings
-    assert "did not continue from a checkpoint: first. " in warning
-    assert warning in stderr(team, job)
-    assert how == "move" or warning in team.cli("job", "status", job.id)
-
-
-@pytest.mark.parametrize("how", ["retry", "move"])
-def test_a_fresh_directory_has_only_the_last_attempts_files(team, how):
-    assert interrupted(team, how, Fresh=["local/out"])[1].warnings == ()
-    assert sorted(team.data.files("rows")) == ["same", "second"]
-
-
-def test_an_attempt_that_continues_from_its_checkpoint_keeps_a_fresh_directory(team):
-    assert interrupted(team, "retry", save="echo 1 > ckpt/step", Fresh=["local/out"])[1].warnings == ()
-    assert team.data.inherited_files("rows") == {"first": "earlier attempt"}
-
-
-def test_a_fresh_directory_is_not_uploaded(team):
-    team.write({"out/old": "old"})
-    team.run("mkdir out; echo new > out/new", publish=["model:out:fresh"]).wait("complete", 60)
-    assert team.data.files("model") == {"new": 4}
+def test_an_attempt_that_continues_from_its_checkpoint_keeps_the_published_files(team):
+    interrupted(team, "retry", save="echo 1 > ckpt/step")
+    assert sorted(team.data.files("rows")) == ["first", "same", "second"]
 
 
 def test_links_into_inputs_become_files_that_outlast_the_inputs(team, world, tmp_path):

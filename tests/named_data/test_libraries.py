@@ -25,7 +25,7 @@ SETTINGS = {
 
 def test_datasets_maps_filters_shuffles_and_splits_an_input(team):
     team.write({"requirements.txt": "datasets\n", "prepare.py": PREPARE, "read.py": READ})
-    prepare = team.run("python prepare.py", publish=["rows:out:fresh"], **SETTINGS)
+    prepare = team.run("python prepare.py", publish=["rows:out"], **SETTINGS)
     read = team.run("python read.py", inputs=["rows:data"], after=prepare, **SETTINGS)
     assert "rows 45 5" in read.wait("complete", 800).logs()
     assert not [path for tree in team.trees() for path in tree.glob("cache-*")]

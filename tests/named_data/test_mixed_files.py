@@ -30,12 +30,13 @@ def test_readers_learn_that_a_version_has_the_file_of_only_one_allocation(team):
 
 
 @pytest.mark.parametrize("settings", [{}, {"nodes": 2}])
-def test_local_files_in_the_published_directory_are_named_and_are_not_enough(team, settings):
-    team.write({"out/old": "old"})
-    assert "wrote no data to out" in failure(team.run("true", publish=["model:out"], **settings))
-    printed = stderr(team, team.run("echo new > out/new", publish=["model:out"], **settings))
-    assert "model also gets uploaded files that the run did not write: old" in printed
-    assert [(version.ref, version.size) for version in team.data.show("model").versions] == [("model@1", 7)]
+def test_local_files_in_the_published_directory_need_include_and_are_not_enough(team, settings):
+    team.write({"out/old": "old", "out/config": "{}"})
+    settings = {"publish": ["model:out"], **settings}
+    assert "wrote no data to out" in failure(team.run("true", include=["out/config"], **settings))
+    team.run("echo new > out/new", **settings).wait("complete", 60)
+    team.run("echo new > out/new", include=["out/config"], **settings).wait("complete", 60)
+    assert (team.data.files("model@1"), team.data.files("model@2")) == ({"new": 4}, {"config": 2, "new": 4})
 
 
 def test_an_input_names_the_projects_files_that_it_hides(team, caplog):

@@ -9,27 +9,16 @@ import pytest
 
 import orch
 from orch.common.run_data.packing import Packer
-from orch.core.run_data.leftovers import named_afterwards
-from orch.core.run_data.manifest import Entry, Manifest
 from orch.sdk.launch.uploads import data_upload
 from orch.sdk.launch.uploads.data_upload import DataUpload
 
 
-def test_an_output_that_is_named_afterwards_keeps_which_files_were_uploaded(team, caplog):
+def test_an_output_that_is_named_afterwards_has_only_what_the_run_wrote(team, caplog):
     team.write({"out/old": "stale"})
     run = team.run("echo new > out/new", outputs=["out"]).wait("complete", 60)
-    version = team.data.put("model", f"job:{run.id}:out")
-    warning = "model also gets uploaded files that the run did not write: old."
-    assert warning in caplog.text and warning in team.data.show("model").versions[0].warnings[0]
-    assert (version.size, team.data.inherited_files("model")) == (9, {"old": "upload"})
-    assert team.read("model") == {"old": b"stale", "new": b"new\n"}
-
-
-@pytest.mark.parametrize(("checkpoint", "warns"), [(b"", True), (b"local/state", False)])
-def test_an_earlier_attempts_file_gets_a_warning_afterwards_unless_the_run_has_a_checkpoint(checkpoint, warns):
-    generation = Manifest(entries=(Entry(b"local/out/part", is_restored=True),), checkpoint=checkpoint)
-    files, warning = named_afterwards("model", generation, "out")
-    assert (files.entries, "earlier attempt" in warning) == ((Entry(b"part", is_restored=True),), warns)
+    assert team.data.put("model", f"job:{run.id}:out").size == 4
+    assert "the run did not write them: old" in caplog.text
+    assert team.read("model") == {"new": b"new\n"}
 
 
 @pytest.mark.parametrize(("base", "warns"), [("corpus", True), ("corpus@1", False)])

@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from tests.named_data.teams import failure, output, stderr
+from tests.named_data.teams import failure, output
 
 pytestmark = pytest.mark.slow
 
@@ -28,15 +28,16 @@ def test_a_run_fails_if_the_dependency_to_resume_from_stores_nothing(team):
     assert "it has no stored checkpoint" in failure(second)
 
 
-def test_a_resumed_run_names_the_uploaded_files_that_differ_from_the_earlier_runs(team):
-    team.write({"state/base.bin": "a", "state/same": "s"})
-    first = team.run("echo delta > state/delta.bin", checkpoint="state").wait("complete", 60)
-    team.write({"state/base.bin": "b"})
-    assert "other content: state/base.bin. " in stderr(team, team.run("true", resume=first))
+def test_a_resumed_run_gets_the_earlier_runs_whole_checkpoint_and_no_local_save(team):
+    team.write({"state/base": "a"})
+    first = team.run("echo d > state/delta", checkpoint="state", include=["state"]).wait("complete", 60)
+    team.write({"state/base": "b", "state/local": "c"})
+    assert output(team.run("cat state/*", resume=first)) == "ad"
+    assert output(team.run("ls -A state", checkpoint="state")) == ""
 
 
 def test_a_resumed_run_names_both_versions_and_its_lineage_has_both(team, caplog):
-    settings = {"inputs": ["corpus:data"], "checkpoint": "ckpt", "publish": ["model:out:fresh"]}
+    settings = {"inputs": ["corpus:data"], "checkpoint": "ckpt", "publish": ["model:out"]}
     team.put("corpus", {"f": "first"})
     first = team.run("cat data/f > ckpt/seen; exit 1", **settings)
     assert re.search(r"Input corpus@1 in data: put (just now|\d+ seconds? ago)", caplog.text)

@@ -116,7 +116,7 @@ OBSERVED: Final = {
         "OrchTask.inputs"
     ),
     "tests/named_data/test_runs.py::test_a_gang_publishes_the_files_of_all_ranks": "OrchTask.publish",
-    "tests/named_data/test_attempts.py::test_a_fresh_directory_has_only_the_last_attempts_files": "OrchTask.fresh",
+    "tests/model/spec/test_named_data_checks.py::test_fresh_is_accepted_with_a_warning": "OrchTask.fresh",
     "tests/sdk/test_runs.py::test_a_job_file_has_the_same_settings": "OrchJob.nodes  OrchTask.outputs",
     "tests/sdk/test_attempts.py::test_a_drained_script_resumes_on_another_node_with_its_checkpoint_and_outputs": (
         "OrchTask.checkpoint  OrchJob.run rerun"

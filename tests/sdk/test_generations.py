@@ -47,12 +47,10 @@ def test_a_script_declares_its_saves_and_any_generation_can_be_resumed_or_downlo
     assert (alone.returncode, "resume" in alone.stderr, "Traceback" in alone.stderr) == (1, True, False)
 
 
-def test_the_advice_for_a_mixed_checkpoint_works(running, start, tmp_path):
+def test_local_saves_stay_out_of_a_resumed_checkpoint(running, start, tmp_path):
     earlier = start("open('ckpt/step-200', 'w')", checkpoint="ckpt").wait("complete", TIMEOUT)
     write(tmp_path, {"ckpt/step-900": "of another run"})
-    mixed = cli(running, tmp_path, "run", "-resume", earlier.id, "--", "ls", "ckpt")
-    advice = next(line for line in mixed.stderr.splitlines() if "is mixed with" in line).split("`")[1].split()
-    assert cli(running, tmp_path, "run", "-resume", earlier.id, *advice, "--", "ls", "ckpt").stdout == "step-200\n"
+    assert cli(running, tmp_path, "run", "-resume", earlier.id, "--", "ls", "ckpt").stdout == "step-200\n"
 
 
 @pytest.mark.parametrize("declares", [False, True])

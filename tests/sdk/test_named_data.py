@@ -75,7 +75,7 @@ def test_an_unknown_name_gets_the_nearest_names(data, tmp_path, name, advice):
 @cases(
     "files, source, error, message",
     nothing_is_stored=(None, "job:run:out", NotFound, "has stored no outputs"),
-    an_empty_output=({"out/a": ""}, "job:run:out", BadRequest, "has no data"),
+    an_empty_output=({"out/a": ""}, "job:run:out", BadRequest, "wrote no data"),
     a_pinned_output=({"out/a": "a"}, "job:run@3:out", BadRequest, "without @3"),
 )
 def test_an_output_without_data_gets_no_name(space, files, source, error, message):
@@ -261,7 +261,7 @@ def test_a_version_can_follow_a_version_that_cannot_be_read(data, tmp_path, monk
     assert data.put("corpus", tmp_path / "corpus").number == 3
 
 
-def test_a_named_output_has_the_newest_files_and_only_its_first_version_inherits_files(node_space, tmp_path):
+def test_a_named_output_has_the_newest_files(node_space, tmp_path):
     script = "mkdir -p local/code/out; echo a > local/code/out/first"
     node_space.register(script=script, task={"Orch": {"Outputs": ["local/code/out"]}}).wait("complete", 60)
     with node_space.world.node("run", node_space.name) as remote, Sender(remote) as sender:
@@ -273,7 +273,6 @@ def test_a_named_output_has_the_newest_files_and_only_its_first_version_inherits
     write(tmp_path, {"added": "a"})
     data.put("model", tmp_path, base=data.put("model", "job:run:out").ref)
     assert data.files("model") == {"restored": 3, "added": 1}
-    assert [data.inherited_files(ref) for ref in ("model@1", "model@2")] == [{"restored": "earlier attempt"}, {}]
 
 
 def test_a_download_leaves_the_files_of_another_teams_namesake(data, space, tmp_path, caplog):

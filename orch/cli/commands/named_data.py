@@ -130,11 +130,7 @@ def show(call: Call) -> None:
     if call.prints_data(lambda: msgspec.to_builtins(name) if files is None else files):
         return
     if files is not None:
-        with call.trying("Error: cannot show the data"):
-            origins = _data(call).inherited_files(name.versions[0].ref) if name.versions[0].job_id else {}
-        listing = [("Size", "Path", "Inherited From")]
-        listing += [(size(count), shown(path), origins.get(path, "")) for path, count in files.items()]
-        call.say(table([row if origins else row[:2] for row in listing]))
+        call.say(table([("Size", "Path"), *((size(count), shown(path)) for path, count in files.items())]))
     elif "@" in ref:
         call.say(_details(name.versions[0]))
     else:

@@ -22,7 +22,6 @@ from orch.cli.failure import Failure
 from orch.cli.runs.run_hints import hint_for
 from orch.core.run_data.tree import is_within
 from orch.model.errors import OrchError
-from orch.model.run_data.data_refs import FRESH
 from orch.model.spec.python.run_settings import ProgramSettings
 from orch.sdk.array.item_results import Item
 from orch.sdk.function.results import RemoteError
@@ -79,7 +78,7 @@ def follow_array(call: Call, job: JobHandle, settings: ProgramSettings) -> int:
     if call.texts("output"):
         with call.trying(f"Error: cannot download the outputs; try `{call.command_for('job outputs', job.id)}`"):
             outputs.download(call, job.id, top)
-    published = [text.partition(":")[2].removesuffix(FRESH) for text in call.texts("publish")]
+    published = [text.partition(":")[2] for text in call.texts("publish")]
     if note := _left_note(job, top, [*call.texts("output"), *published, *filter(None, [call.text("checkpoint")])]):
         call.warn(note)
     call.warn(display.counts)

@@ -6,16 +6,12 @@ are this task's, and whether the files on the node are already the best. `node/r
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple
 
 from orch.core.run_data.lineage import UNDECLARED, Lineage
-from orch.core.run_data.manifest import Entry, Kind
-from orch.core.run_data.saves import has_save_name
-from orch.core.run_data.tree import Paths, is_within, listed, shown
 from orch.model.run_data.generations import by_preference, generation_id, parts_of, torn_first_save
 from orch.model.run_data.stored import Generation
-from orch.task.pasting import shell_word
 
 
 class RestorePlan(NamedTuple):
@@ -74,43 +70,3 @@ def plan_restore(
         return RestorePlan(candidates, note=f"The last declared save replaces the node's files, because {UNDECLARED}")
     has_best_files = generation_id(candidates[0]) == on_node.base
     return RestorePlan() if has_best_files else RestorePlan(candidates)
-
-
-def warning_of_added_uploads(added: Iterable[Entry], paths: Paths) -> str:
-    """Warn of uploaded files that a resumed checkpoint did not have; empty if none of them looks like a save.
-
-    The program could take such a file, as from the download of another run, for its newest save.
-    """
-    files = [entry.path for entry in added if entry.kind is not Kind.DIRECTORY]
-    saves = sorted(path for path in files if is_within(path, paths.roots) and _looks_like_save(path, paths))
-    if not saves:
-        return ""
-    root = next(root for root in paths.roots if is_within(saves[0], [root]))
-    return (
-        "Warning: the resumed checkpoint is mixed with uploaded files that the earlier run did not have: "
-        f"{listed(saves)}. `-exclude {shell_word(shown(root))}` omits them"
-    )
-
-
-def warning_of_changed_uploads(earlier: Iterable[Entry], present: Mapping[bytes, Entry], paths: Paths) -> str:
-    """Warn of saves in the earlier run's upload that this run lacks, or has with other content; empty without any.
-
-    What the earlier run wrote may fit only those files.
-    """
-    differing = []
-    for entry in earlier:
-        if entry.kind is not Kind.FILE or not _looks_like_save(entry.path, paths):
-            continue
-        counterpart = present.get(entry.path, Entry(b""))
-        if counterpart.digest != entry.digest:
-            differing.append(entry.path)
-    if not differing:
-        return ""
-    return (
-        "Warning: the resumed checkpoint had uploaded files that this run's upload lacks, or has with other "
-        f"content: {listed(sorted(differing))}. `orch job outputs -checkpoint JOB` downloads the earlier files"
-    )
-
-
-def _looks_like_save(path: bytes, paths: Paths) -> bool:
-    return paths.in_checkpoint(path) or has_save_name(path)

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple, TypeAlias
 import msgspec
 from msgspec.structs import replace
 
-from orch.core.run_data.manifest import Entry, Kind, Manifest
+from orch.core.run_data.manifest import Entry, Kind, Manifest, entries_below
 from orch.model.errors import BadRequest
 
 MAX_NAMED: Final = 3
@@ -166,6 +166,12 @@ def mapped(generation: Manifest, paths: Paths) -> Manifest:
             for group in generation.awaited
         ),
     )
+
+
+def with_uploaded_checkpoint(generation: Manifest) -> Manifest:
+    """The generation for another run, which gets the whole checkpoint although its own upload has none of that."""
+    uploaded = entries_below(generation.unchanged, [generation.checkpoint])
+    return replace(generation, entries=(*uploaded, *generation.entries))
 
 
 def relinked(generation: Manifest, local_directory: bytes) -> Manifest:

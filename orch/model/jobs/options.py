@@ -75,10 +75,7 @@ class TaskOptions(OrchBlock):
         "Directories that become a name's next version when the job succeeds, such as `model:local/out`.",
         replaces_tasks=True,
     )
-    fresh: Items[str] = about(
-        "Published paths that are removed before each attempt that does not continue from a checkpoint.",
-        replaces_tasks=True,
-    )
+    fresh: Items[str] = about("Obsolete, and without effect.")
 
     @property
     def is_share(self) -> bool:

@@ -10,7 +10,7 @@ class DataVersionInfo(Record):
 
     `job_id`, `commit` and `inputs` are those of the run that published the version. They are empty for a version that
     was put, and for a reader of another namespace, as `owner` is. `users` are the unfinished jobs that read it.
-    `warnings` name the files that the run's successful attempt did not write.
+    Only a version that release 0.6.0 has made has `warnings`, about files that its run did not write.
     """
 
     ref: str

@@ -42,8 +42,8 @@ class DataName(Record):
 class DataVersion(Record):
     """An immutable version. `time` is in ns, `owner` is a team's member, and `inputs` are the job's pinned sources.
 
-    The `inputs` also have the sources of the runs that the job has resumed. `warnings` name files that the successful
-    attempt did not write. Users can change the `note` and the `meta`.
+    The `inputs` also have the sources of the runs that the job has resumed. Only release 0.6.0 has
+    written `warnings`. Users can change the `note` and the `meta`.
     """
 
     namespace: str

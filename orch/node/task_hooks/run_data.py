@@ -35,7 +35,6 @@ from orch.node.run_data.tasks.baseline import (
 )
 from orch.node.run_data.tasks.declared import declared_outputs, must_write_outputs, part_of, paths_of, published_paths
 from orch.node.run_data.tasks.polls import StorePolls
-from orch.node.run_data.tasks.publishing import prepare_start
 from orch.node.run_data.tasks.restore import Restore, recycle_upload
 from orch.node.run_data.tasks.transfers import Notices, Transfer
 from orch.node.run_data.tasks.uploader import Subject
@@ -129,13 +128,6 @@ class RunDataHook(TaskHook):
             self._with_store(Restore.go_back)
         elif context.task.driver == "python" and context.namespace_index is None:
             self._with_store(Restore.identify_namespace)
-        if published_paths(context.task):
-            try:
-                prepare_start(context)
-            except OSError as error:
-                raise SetupFailed(
-                    events.setup_failure(f"cannot prepare the published paths: {error}"), recoverable=True
-                ) from None
         if self.works_at_exit:
             declarations.Declarations(context.files).prepare()
             with self._lock:

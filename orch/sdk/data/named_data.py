@@ -17,8 +17,7 @@ import msgspec
 
 from orch.common.run_data.transfer import Source, read_files, read_generation
 from orch.core.run_data import manifest as manifests
-from orch.core.run_data.data_trees import contest_warning, tree_entries
-from orch.core.run_data.leftovers import named_afterwards, origins
+from orch.core.run_data.data_trees import contest_warning, root_of_output, subtree, tree_entries
 from orch.core.run_data.manifest import Entry, Kind
 from orch.model.errors import BadRequest, NotFound, OrchError, UserError
 from orch.model.run_data.data_info import DataInfo, DataVersionInfo
@@ -80,8 +79,6 @@ class NamedData:
             raise BadRequest("anonymous and disk apply only to an import from s3:// or gs://")
         else:
             version = self._upload(name, path, base, include)
-        for warning in version.warnings:
-            log.warning("Warning: %s", warning)
         if base and DataRef.parse(base)._replace(namespace="") == DataRef(name):  # the user means the newest version
             self._warn_if_overtaken(name, version)
         return version
@@ -107,7 +104,7 @@ class NamedData:
         origin = {}
         if isinstance(output, OutputRef):
             origin["Job"] = output.job_id
-            files.add_output(*_output_files(client, name, output))
+            files.add_stored(map(_as_new, _output_files(client, output)))
         if base:
             origin["Base"] = self._pinned_base(base)
             with self._open(origin["Base"]) as (_, ranks):
@@ -157,11 +154,6 @@ class NamedData:
         """The size of each file of a version, by path."""
         with self._open(ref) as (_, ranks):
             return {decoded(one.path): one.size for one in tree_entries(ranks) if one.kind is not Kind.DIRECTORY}
-
-    def inherited_files(self, ref: str) -> dict[str, str]:
-        """The files that a version's successful attempt did not write, each with `upload` or `earlier attempt`."""
-        with self._open(ref) as (_, ranks):
-            return {decoded(path): origin for path, origin in origins(manifests.merge(ranks)).items()}
 
     def get(self, ref: str, directory: str | Path) -> builtins.list[Path]:
         """Download a version into a directory, and return its files.
@@ -228,8 +220,8 @@ class NamedData:
             yield remote, ranks
 
 
-def _output_files(client: Client, name: str, output: OutputRef) -> tuple[manifests.Manifest, str]:
-    """The output's files in the job's newest generation, and the version's warning. Raises: OrchError.
+def _output_files(client: Client, output: OutputRef) -> Sequence[Entry]:
+    """What the job has written to the output, in its newest generation. Raises: OrchError.
 
     The servers check that the job has succeeded.
     """
@@ -241,10 +233,13 @@ def _output_files(client: Client, name: str, output: OutputRef) -> tuple[manifes
                 f'job "{output.job_id}" has stored no outputs: '
                 f"see `{shell_command('orch job outputs -list', output.job_id)}`"
             )
-        files, warning = named_afterwards(name, read_generation(remote, generations[0]), output.output)
-    if not any(entry.size for entry in files.stored_entries):
-        raise BadRequest(f"{output} has no data")
-    return files, warning
+        generation = read_generation(remote, generations[0])
+    files = subtree(generation, root_of_output(generation, output.output))
+    if not files.file_bytes:
+        raise BadRequest(f"the run wrote no data to {output}")
+    if uploaded := [decoded(entry.path) for entry in files.unchanged if entry.kind is not Kind.DIRECTORY]:
+        log.warning("Not in the version, because the run did not write them: %s", listed(uploaded))
+    return files.entries
 
 
 def _as_new(entry: Entry) -> Entry:

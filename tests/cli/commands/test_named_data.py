@@ -95,11 +95,9 @@ def test_a_summary_is_short_and_printable_and_warnings_and_origins_are_shown(mem
         return replace(name, versions=[replace(one, job_id="run", warnings=("stale",)) for one in name.versions])
 
     monkeypatch.setattr(NamedData, "show", of_a_run)
-    monkeypatch.setattr(NamedData, "inherited_files", lambda _, ref: {"a": f"before {ref}"})
     shown = member("data show corpus")
     assert shown.out.endswith(f" \\x1b{'x' * 53}...\n") and "Warning about corpus@1: stale" in shown.err
     assert fields(member("data show corpus@1").out)["Warning"] == "stale"
-    assert member("data show -files corpus").out.splitlines()[1].endswith("before corpus@2")
     assert [name["Ref"] for name in json.loads(member("data list -json").out)] == ["corpus"]
 
 

@@ -1,16 +1,10 @@
 """What a node restores before a start, and what the user learns about that."""
 
-import pytest
-
 from orch.core.run_data import restore_plan
 from orch.core.run_data.lineage import Lineage
-from orch.core.run_data.manifest import Entry, Kind
-from orch.core.run_data.tree import Paths
 from orch.model.run_data.generations import generation_id
 from orch.model.run_data.stored import DataRecord, Part
 from tests.support.cases import cases
-
-PATHS = Paths(b"c", (b"out",))
 
 
 def generation(number, **fields):
@@ -62,30 +56,3 @@ def test_own_generations(stored, own, version_in_note):
     found, note = restore_plan.own_generations(generations, "s", {"new", "alias"})
     assert found == [generations[at] for at in own]
     assert f"of version {version_in_note}," in note if version_in_note else not note
-
-
-@cases(
-    "entry, excluded",
-    file_in_the_checkpoint=(Entry(b"c/w"), "c"),
-    output_named_like_a_save=(Entry(b"out/last.ckpt"), "out"),
-    other_output=(Entry(b"out/plot"), ""),
-    undeclared_file=(Entry(b"checkpoint.py"), ""),
-    directory=(Entry(b"c/1", Kind.DIRECTORY), ""),
-)
-def test_warning_of_added_uploads(entry, excluded):
-    warning = restore_plan.warning_of_added_uploads([entry], PATHS)
-    assert warning.endswith(f"{entry.path.decode()}. `-exclude {excluded}` omits them") if excluded else not warning
-
-
-@pytest.mark.parametrize("present_digest", [b"same", b"other", None])
-@cases(
-    "path, kind, is_save",
-    file_in_the_checkpoint=(b"c/w", Kind.FILE, True),
-    output_named_like_a_save=(b"out/last.ckpt", Kind.FILE, True),
-    other_output=(b"out/plot", Kind.FILE, False),
-    link=(b"c/latest", Kind.SYMLINK, False),
-)
-def test_warning_of_changed_uploads(path, kind, is_save, present_digest):
-    present = {path: Entry(path, digest=present_digest)} if present_digest else {}
-    warning = restore_plan.warning_of_changed_uploads([Entry(path, kind, digest=b"same")], present, PATHS)
-    assert (path.decode() in warning) == bool(warning) == (is_save and present_digest != b"same")

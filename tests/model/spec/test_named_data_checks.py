@@ -20,13 +20,12 @@ MANY = [f"a:local/{number}" for number in range(MAX_ENTRIES + 1)]
     path_with_a_reference=({"Inputs": ["a:local/${NOMAD_JOB_ID}"]}, "is not a path below local/"),
     most_inputs=({"Inputs": MANY[:-1]}, ""),
     too_many_inputs=({"Inputs": MANY}, f"the limit is {MAX_ENTRIES}"),
-    fresh_published_path=({"Publish": ["a:local/out/"], "Fresh": ["local/./out"]}, ""),
-    fresh_path_that_is_not_published=(
-        {"Publish": ["a:local/out"], "Fresh": ["local/other"]},
-        "that the task publishes",
-    ),
-    fresh_path_alone=({"Fresh": ["local/out"]}, "that the task publishes"),
 )
 def test_check_of(options, message):
     error = prepare(batch("j", "true", task={"Orch": options}), ANY_CLUSTER).error
     assert message in error if message else not error
+
+
+def test_fresh_is_accepted_with_a_warning():
+    prepared = prepare(batch("j", "true", task={"Orch": {"Publish": ["a:local/a"], "Fresh": ["local/a"]}}), ANY_CLUSTER)
+    assert not prepared.error and "fresh is obsolete" in prepared.warnings

@@ -230,15 +230,13 @@ def resume(runs, options, upload):
     return runs.start(options, upload, name="next")
 
 
-def test_a_resumed_run_gets_the_checkpoint_at_its_own_path_and_learns_of_other_uploads(runs):
+def test_a_resumed_run_gets_the_whole_checkpoint_at_its_own_path(runs):
     task = runs.start(CHECKPOINT, {"c/base": "1", "main.py": "code"})
     task.write({"c/model": "saved", "main.py": "edited"})
     task.exit()
     task = resume(runs, {"Checkpoint": "local/code/d"}, {"d/base": "2", "d/added": "1", "main.py": "code"})
-    assert task.files() == {"d/model": "saved", "d/base": "2", "d/added": "1", "main.py": "code"}
-    added, changed, restored = task.messages()
-    assert "did not have: d/added." in added and "other content: d/base." in changed
-    assert restored == "Restored the checkpoint and outputs of the earlier run"
+    assert task.files() == {"d/model": "saved", "d/base": "1", "d/added": "1", "main.py": "code"}
+    assert task.messages() == ["Restored the checkpoint and outputs of the earlier run"]
     task.exit()
     assert (runs.parts()[-1].repeats, runs.manifest(runs.committed[-1]).edited) == ("", ())
 
@@ -282,20 +280,6 @@ def test_after_a_change_of_the_number_of_ranks_each_rank_gets_all_files(runs):
     ranks = runs.replace(*ranks)
     assert [sorted(task.files()) for task in ranks] == [["c/0", "c/1"]] * 3
     assert "the number of ranks has changed from 2 to 3" in ranks[0].stderr()
-
-
-def test_fresh_published_paths_are_emptied_at_a_restart_or_the_start_fails(runs, monkeypatch):
-    def fail(*_):
-        raise OSError("the disk is full")
-
-    task = runs.start({"Publish": ["model:local/code/model"], "Fresh": ["local/code/model"]})
-    task.write({"model/old": "1"})
-    task.exit(1)
-    assert task.start().files() == {}
-    monkeypatch.setattr("orch.node.run_data.tasks.publishing.save_start", fail)
-    with pytest.raises(SetupFailed, match="cannot prepare the published paths") as failure:
-        task.start()
-    assert failure.value.recoverable
 
 
 def test_a_task_without_run_data_in_a_resumed_job_gets_only_the_upload(runs):
@@ -406,14 +390,14 @@ def test_other_nodes_get_the_upload_also_from_the_cache_and_the_checkpoint_from_
 @pytest.mark.parametrize("damage", [b"", b"\xc1", None])
 def test_a_damaged_or_unwritable_state_file_counts_as_unknown(runs, damage):
     context = runs.start().context
-    for name in (baseline.LINEAGE, baseline.GOOD_FILES, baseline.START):
+    for name in (baseline.LINEAGE, baseline.GOOD_FILES):
         path = state_file(context, name)
         path.mkdir() if damage is None else path.write_bytes(damage)
     if damage is None:
         baseline.save_lineage(context, Lineage(base="new"))
         baseline.save_good_files(context, GoodFiles({}))
-    loaded = [load(context) for load in (baseline.load_lineage, baseline.load_good_files, baseline.load_start)]
-    assert loaded == [Lineage(), None, None]
+    loaded = [load(context) for load in (baseline.load_lineage, baseline.load_good_files)]
+    assert loaded == [Lineage(), None]
 
 
 def test_a_new_baseline_replaces_the_good_files(runs):

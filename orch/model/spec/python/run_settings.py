@@ -156,8 +156,7 @@ class OwnSettings(TypedDict, total=False):
     publish: Annotated[
         Sequence[str],
         Setting(
-            "Directory that becomes the name's next version if the run succeeds. With name:dir:fresh, an attempt "
-            "without a checkpoint gets no uploaded or earlier files there.",
+            "Directory that becomes the name's next version if the run succeeds.",
             "publish name:dir",
             "texts",
             section="Files and data",

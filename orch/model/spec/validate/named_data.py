@@ -20,7 +20,7 @@ T = TypeVar("T", Input, Publish)
 def check_named_data(task: Task, job: Job, *, into: Faults) -> None:
     """Check a task's `inputs` and `publish`."""
     options = task.orch
-    if options is None or not (options.inputs or options.publish or options.fresh):
+    if options is None or not (options.inputs or options.publish):
         return
     if job.is_multiregion or (job.orch is not None and job.orch.regions):
         into.add("named data is stored in one region, so a job with inputs or publish cannot name regions", "Orch")
@@ -38,9 +38,6 @@ def check_named_data(task: Task, job: Job, *, into: Faults) -> None:
                 "An input is read-only, so give it a directory apart from other inputs, outputs and the checkpoint.",
             )
     _check_publisher(task, job, published, into=into)
-    paths = {normpath(one.path) for one in published} if not is_array(job) else set()
-    for path in (path for path in options.fresh if normpath(path) not in paths):
-        into.add(f"fresh: {quoted(path)} is not a path below local/ that the task publishes", "Orch.Fresh")
 
 
 def _check_publisher(task: Task, job: Job, published: Sequence[Publish], *, into: Faults) -> None:

@@ -112,6 +112,8 @@ def _warn_group(group: TaskGroup, *, into: Faults) -> None:
 
 
 def _warn_task(task: Task, *, into: Faults) -> None:
+    if task.orch is not None and task.orch.fresh:
+        into.add("fresh is obsolete: remove it, since a version has only what its run wrote", "Orch.Fresh")
     resources = task.resources
     if resources is not None and resources.iops != 0:
         into.add("iops is obsolete: remove it from the resources block", "Resources.IOPS")

@@ -12,7 +12,6 @@ from typing import Final
 import msgspec
 
 from orch.common.platform import disk
-from orch.core.run_data.leftovers import Start
 from orch.core.run_data.lineage import Lineage
 from orch.core.run_data.saves import GoodFiles
 from orch.core.run_data.tree import Baseline
@@ -23,7 +22,6 @@ from orch.node.state.context import TaskContext
 NAME: Final = "baseline"
 LINEAGE: Final = "lineage"
 GOOD_FILES: Final = "good-files"
-START: Final = "start"
 
 
 def has_baseline(context: TaskContext) -> bool:
@@ -57,18 +55,6 @@ def load_lineage(context: TaskContext) -> Lineage:
     with suppress(OSError, msgspec.DecodeError):
         return msgspec.msgpack.decode(state_file(context, LINEAGE).read_bytes(), type=Lineage)
     return Lineage()
-
-
-def save_start(context: TaskContext, start: Start) -> None:
-    """Raises: OSError."""
-    _write(context, START, start)
-
-
-def load_start(context: TaskContext) -> Start | None:
-    """None if the record is missing or damaged."""
-    with suppress(OSError, msgspec.DecodeError):
-        return msgspec.msgpack.decode(state_file(context, START).read_bytes(), type=Start)
-    return None
 
 
 def _write(context: TaskContext, name: str, value: msgspec.Struct) -> None:

@@ -44,10 +44,6 @@ def item_published_paths(task: Task) -> list[bytes]:
     return [os.fsencode(path.removeprefix(ITEMS)) for path in paths if path.startswith(ITEMS)]
 
 
-def fresh_paths(task: Task) -> tuple[bytes, ...]:
-    return () if task.orch is None else tuple(map(_normal, task.orch.fresh))
-
-
 def input_paths(task: Task) -> tuple[bytes, ...]:
     return tuple(_normal(given.path) for given in inputs_of(task))
 

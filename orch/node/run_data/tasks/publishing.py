@@ -1,9 +1,8 @@
 """Turns the directories that a task publishes into *candidates* for a version of named data.
 
 The servers make the candidates a version when the whole job succeeds (`core/state/apply/named_data.py`). The state
-cannot read manifests, so the node also works out the version's size and warnings.
+cannot read manifests, so the node also works out the version's size.
 
-- Before each start, `prepare_start` notes the *leftovers* of earlier attempts (`core/run_data/leftovers.py`).
 - After a successful exit, `commit_candidates` commits a record for each published name.
 - A published link into an input would lead nowhere for a reader, so `LinkedInputs` puts the input's files in its place.
 
@@ -13,7 +12,6 @@ finds the last files of both ranks. Rank 1 checks the merged tree, and commits i
 
 from __future__ import annotations
 
-import os
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cache
@@ -23,42 +21,20 @@ from msgspec.structs import replace
 
 from orch.common.run_data.packing import Packer, Read, unpack
 from orch.common.run_data.transfer import Sender, read_ranks
-from orch.core.lifecycle import events
-from orch.core.run_data import input_links, leftovers, protocol
+from orch.core.run_data import input_links, protocol
 from orch.core.run_data.data_trees import contest_warning, subtree, tree_entries
 from orch.core.run_data.manifest import Entry, Kind, Manifest, merge
-from orch.core.run_data.tree import parent_of, shown
+from orch.core.run_data.tree import shown
 from orch.model.errors import BadRequest
 from orch.model.run_data.data_refs import OutputRef, inputs_of
 from orch.model.run_data.named_data import candidate_name, size_writer
 from orch.model.run_data.stored import DataRecord
-from orch.node.run_data.host.scanner import walk
-from orch.node.run_data.tasks.baseline import load_baseline, load_start, save_start
-from orch.node.run_data.tasks.declared import fresh_paths, group_ranks, input_paths, part_of, paths_of, published_paths
+from orch.node.run_data.tasks.declared import group_ranks, input_paths, part_of, published_paths
 from orch.node.run_data.tasks.transfers import Notices, Transfer
 from orch.node.state.context import TaskContext
 
 _OWN_STORE: Final = ""
 """The namespace that `connect` takes for the task's own store."""
-
-
-def prepare_start(context: TaskContext) -> None:
-    """Note the leftovers that a start will find. Raises: OSError.
-
-    Unless there is a checkpoint to continue from, the published paths that the job marks as `fresh` are removed first.
-    """
-    paths = paths_of(context.task)
-    roots = [path for path in (paths.checkpoint, *published_paths(context.task).values()) if path]
-    listing = dict(walk(context.directory, roots))
-    start, removed = leftovers.plan_start(listing, load_baseline(context), paths, fresh_paths(context.task))
-    removed_paths = set(removed)
-    for path in removed:
-        if parent_of(path) not in removed_paths:  # a directory takes its contents along
-            context.files.remove(os.fsdecode(path))
-    if removed:
-        text = "Removed the files in the fresh published paths, because the task has no checkpoint to continue from"
-        context.note(events.hook_message(text))
-    save_start(context, start)
 
 
 def commit_candidates(
@@ -71,32 +47,24 @@ def commit_candidates(
     """
     alloc_id = context.alloc.alloc.id
     published = published_paths(context.task)
-    start = load_start(context)
-    # The manifest's marks of leftovers miss a restart on this node. A gang never restarts in place, so its marks hold.
-    if start is not None and part_of(context).ranks == 1:
-        listing = dict(walk(context.directory, published.values()))
-        own = leftovers.with_leftovers(own, start, listing)
-    # A task without a record of its start gets no warning about leftovers.
-    has_checkpoint = start is None or start.has_checkpoint
     records = []
     with connect(_OWN_STORE) as transfer, Sender(transfer.remote) as sender:
         final_parts = _final_parts(context, transfer, own)
         inputs = LinkedInputs(context, connect)
 
-        def candidate(name: str, writer: str, files: Manifest, size: int, warning: str) -> DataRecord:
+        def candidate(name: str, writer: str, files: Manifest, size: int) -> DataRecord:
             record = sender.finish(files, "input", candidate_name(name, writer, time.time_ns()))
-            return replace(record, file_bytes=size, warning=warning)
+            return replace(record, file_bytes=size)
 
         for name, root in published.items():
             own_tree = inputs.subtree(own, root, sender)
             rank_trees = [own_tree if part is own else inputs.subtree(part, root) for part in final_parts]
-            warning = ""
             if rank_trees:  # only a rank that sees all parts can judge the whole tree
-                warning = _check_tree(name, root, rank_trees, notices, has_checkpoint=has_checkpoint)
-            records.append(candidate(name, alloc_id, own_tree, _merged_size([own_tree]), warning))
+                _check_tree(name, root, rank_trees, notices)
+            records.append(candidate(name, alloc_id, own_tree, _merged_size([own_tree])))
             if len(rank_trees) > 1:
                 # Ranks may have the same paths, so their sizes do not add up. A record without files states the total.
-                records.append(candidate(name, size_writer(alloc_id), Manifest(), _merged_size(rank_trees), warning))
+                records.append(candidate(name, size_writer(alloc_id), Manifest(), _merged_size(rank_trees)))
         transfer.remote.commit(*records, alloc_id=alloc_id)
 
 
@@ -197,18 +165,11 @@ def _final_parts(context: TaskContext, transfer: Transfer, own: Manifest) -> lis
     return []
 
 
-def _check_tree(name: str, root: bytes, ranks: Sequence[Manifest], notices: Notices, *, has_checkpoint: bool) -> str:
-    """Tell the user what is doubtful about a version's files, and return the warning that the version keeps.
-
-    Raises: BadRequest if the files have no data.
-    """
+def _check_tree(name: str, root: bytes, ranks: Sequence[Manifest], notices: Notices) -> None:
+    """Raises: BadRequest if the files have no data."""
     tree = merge(ranks)
     if not tree.file_bytes:
         raise BadRequest(f'the task wrote no data to {shown(root)}, which it must publish as "{name}"')
-    about_inherited_files = leftovers.warning_of(name, root, tree, has_checkpoint=has_checkpoint)
-    if about_inherited_files:
-        notices.tell(f"Warning: {about_inherited_files}")
     about_contested_paths = contest_warning(name, ranks)
     if about_contested_paths:
         notices.tell(about_contested_paths)
-    return about_inherited_files

@@ -167,11 +167,10 @@ class Restore:
             raise _GenerationLost(str(error)) from None
         merged = merge(ranks) if ranks else Manifest()
         stored, parts = self._share_of(merged, ranks, generation)
+        if is_resume:
+            stored = tree.with_uploaded_checkpoint(stored)
         stored = tree.relinked(stored, local_directories(context)[0])
         stored = replace(stored, edited=()) if is_resume else replace(stored, checkpoint=self._paths.checkpoint)
-        had = {
-            entry.path: entry for entry in tree.mapped(replace(stored, entries=stored.unchanged), self._paths).entries
-        }
         stored = tree.mapped(stored, self._paths)
         has_files = any(entry.kind is not Kind.DIRECTORY for entry in stored.entries)
         if is_resume and all(entry.kind is Kind.DIRECTORY for entry in tree.mapped(merged, self._paths).entries):
@@ -192,10 +191,6 @@ class Restore:
         else:
             listing = dict(walk(context.directory, self._paths.roots))
             save_baseline(context, replace(self._earlier, listing=listing, restored=restored))
-        if is_resume:
-            added = [entries[path] for path in entries.keys() - restored.keys() - had.keys()]
-            self._tell(restore_plan.warning_of_added_uploads(added, self._paths))
-            self._tell(restore_plan.warning_of_changed_uploads(had.values(), entries, self._paths))
         if len(parts) > 1 and (paths := contested(ranks)):
             self._notices.tell(
                 f"Warning: several nodes have written different versions of {tree.listed(paths)}, and only one version "

@@ -11,18 +11,18 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from orch.model.errors import BadRequest, Forbidden
-from orch.model.run_data.data_refs import FRESH, ITEMS, DataRef, Input, Publish
+from orch.model.run_data.data_refs import ITEMS, DataRef, Input, Publish
 from orch.sdk.client import api
 from orch.sdk.client.sync_client import Client
 from orch.sdk.launch.settings.nearest_names import suggesting_names
 from orch.sdk.launch.settings.run_inputs import inside
 from orch.sdk.launch.transfers import listed
 from orch.sdk.launch.uploads.git_state import git_names
+from orch.sdk.launch.uploads.project_files import PLACEHOLDERS
 
 log: Final = logging.getLogger("orch.sdk")
 MAX_SEARCHED: Final = 10_000
 """Files of a local data set that are searched for scripts."""
-_PLACEHOLDERS: Final = (".gitkeep", ".gitignore", ".keep")
 
 
 class DataSettings(NamedTuple):
@@ -30,21 +30,18 @@ class DataSettings(NamedTuple):
 
     inputs: tuple[Input, ...]
     published: tuple[Publish, ...]
-    fresh: tuple[str, ...] = ()
 
     @classmethod
     def of(cls, settings: Mapping[str, Any], root: Path) -> DataSettings:
         """Raises: BadRequest."""
         inputs = map(Input.parse, settings.get("inputs", ()))
-        published, fresh = [], []
-        for given in map(Publish.parse, settings.get("publish", ())):
-            path = _below(root, given.path.removesuffix(FRESH), "the published path")
-            published.append(given._replace(path=path))
-            fresh += [path] * given.path.endswith(FRESH)
+        published = list(map(Publish.parse, settings.get("publish", ())))
+        for given in published:
+            if given.path.endswith(":fresh"):  # or the run would fail only at its end, for lack of that directory
+                raise BadRequest(f"remove :fresh from {given}: a version has only what its run wrote")
         return cls(
             tuple(one._replace(path=_below(root, one.path, "the input's directory")) for one in inputs),
-            tuple(published),
-            tuple(fresh),
+            tuple(one._replace(path=_below(root, one.path, "the published path")) for one in published),
         )
 
     def fields(self, code: str, *, is_array: bool) -> dict[str, list[str]]:
@@ -53,7 +50,6 @@ class DataSettings(NamedTuple):
         return {
             "inputs": [str(one._replace(path=f"{code}/{one.path}")) for one in self.inputs],
             "publish": [str(one._replace(path=top + one.path)) for one in self.published],
-            "fresh": [] if is_array else [top + path for path in self.fresh],  # no item gets earlier outputs
         }
 
     def hidden_paths(self, root: Path, needed: Collection[Path]) -> list[str]:
@@ -71,13 +67,7 @@ class DataSettings(NamedTuple):
                     given,
                     listed(code),
                 )
-        for fresh in self.fresh:
-            if hidden := [path for path in needed if path.is_relative_to(root / fresh)]:
-                raise BadRequest(
-                    f"the run starts without {fresh}, but needs {hidden[0].relative_to(root).as_posix()}: "
-                    "publish another directory"
-                )
-        return [path for path in (*(one.path for one in self.inputs), *self.fresh) if os.path.lexists(root / path)]
+        return [one.path for one in self.inputs if os.path.lexists(root / one.path)]
 
     def check_names(self, client: Client, namespace: str) -> None:
         """Reject an unknown name before the upload. The registration checks all inputs again. Raises: NotFound."""
@@ -93,7 +83,7 @@ def _project_files(root: Path, path: str) -> list[str]:
         return []
     tracked = git_names(root, "--literal-pathspecs", "ls-files", "-z", "--", path)
     if tracked is not None:
-        return [name for name in map(os.fsdecode, tracked) if not name.endswith(_PLACEHOLDERS)]
+        return [name for name in map(os.fsdecode, tracked) if not name.endswith(PLACEHOLDERS)]
     found = islice((root / path).rglob("*"), MAX_SEARCHED)
     return sorted(file.relative_to(root).as_posix() for file in found if file.suffix in (".py", ".sh"))
 

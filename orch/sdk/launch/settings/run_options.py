@@ -225,15 +225,15 @@ class RunOptions:
         }
         return {name: value for name, value in kept.items() if value}
 
-    def _selection(self, needed: tuple[Path, ...], further: upload.Files) -> tuple[Tree, upload.Files]:
+    def _selection(self, needed: tuple[Path, ...], further: upload.Files, checkpoint: str) -> tuple[Tree, upload.Files]:
         """Without a working directory or a project, only `include` and what the installation reads are uploaded."""
         include = self.settings.get("include", ())
         hidden = [f"./{path}" for path in self._data.hidden_paths(self.root, needed)]
         exclude = [*self.settings.get("exclude", ()), *hidden]
+        written = [*(one.path for one in self._data.published), *filter(None, [checkpoint])]
+        whole = self.uploads_directory and self.is_whole
         try:
-            tree = survey(
-                self.root, needed, whole=self.uploads_directory and self.is_whole, include=include, exclude=exclude
-            )
+            tree = survey(self.root, needed, whole=whole, include=include, exclude=exclude, written=written)
             further = further_files(further, into=tree)
         except OSError as error:
             raise BadRequest(f"cannot upload {self.root}: {error}; omit the file with -exclude or exclude=") from error
@@ -260,7 +260,7 @@ class RunOptions:
         if earlier.region and not client.region:
             client = in_region(client, earlier.region)
         wanted = self.settings.get("generation") or ""
-        published = (one.path for one in self._data.published if one.path not in self._data.fresh)
+        published = (one.path for one in self._data.published)
         outputs = [*kept.get("outputs", ()), *(f"{CODE}/{path}" for path in published)]
         is_awaited = self._earlier_id in (builders.names_of(self.job.get("after")) or ()) and not wanted
         client, start = find_start(client, (namespace, self._earlier_id), outputs, wanted, is_awaited=is_awaited)
@@ -309,7 +309,7 @@ class RunOptions:
         if saving:
             plan["saving"] = SAVING
         entries = {**entries, **environment.packages.outside}
-        tree, entries = self._selection((*needed, *environment.packages.paths), entries)
+        tree, entries = self._selection((*needed, *environment.packages.paths), entries, _checkpoint_of(kept, plan))
         warn_of_named_copies(client, namespace, tree)
         git = git_state.state_of(self.root) if self.uploads_directory else None
         repository = git_directory(self.root, git, tree) if git else {}
@@ -336,3 +336,11 @@ class RunOptions:
             generation,
             self.release,
         )
+
+
+def _checkpoint_of(kept: Mapping[str, Any], plan: Plan) -> str:
+    """The checkpoint directory of a run or of its items, if that directory is in the working directory."""
+    if "array" in plan:
+        return plan["array"]["checkpoint"]
+    path: str = kept.get("checkpoint", "")
+    return path.removeprefix(f"{CODE}/") if path.startswith(f"{CODE}/") else ""

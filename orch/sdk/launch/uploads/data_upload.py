@@ -10,12 +10,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, final
 
-from msgspec.structs import replace
-
 from orch.common.run_data.packing import FileShrank, Packer
 from orch.common.run_data.remote import Remote
 from orch.common.run_data.transfer import Sender
-from orch.core.run_data.data_trees import tree_entries
 from orch.core.run_data.manifest import Entry, Kind, Manifest, chunks_of
 from orch.core.run_data.reuse import PackedFiles
 from orch.core.run_data.tree import ancestors
@@ -58,9 +55,6 @@ class DataUpload:
         self._others: list[Entry] = []
         self._bytes = 0
         self._stored: list[Entry] = []
-        self._uploaded: set[bytes] = set()
-        """The paths of a run's output that came with that run's upload."""
-        self._warning = ""
         self._skipped: dict[str, str] = {}
         """With the reasons."""
         if path is None:
@@ -155,12 +149,6 @@ class DataUpload:
             entry for entry in wanted if entry.path not in present and leaves.isdisjoint(ancestors([entry.path]))
         )
 
-    def add_output(self, files: Manifest, warning: str) -> None:
-        """Add a run's stored files. The version keeps which files the run has inherited, and the warning about that."""
-        self._uploaded = {entry.path for entry in files.unchanged} - {entry.path for entry in files.entries}
-        self._warning = warning
-        self.add_stored(replace(entry, uploaded_digest=b"", creator=0) for entry in tree_entries([files]))
-
     def store(self, client: Client, job: JobKey, previous: Callable[[], PackedFiles] = PackedFiles) -> None:
         """Send what the store lacks, and commit the manifest as the upload of `job`. Raises: OrchError.
 
@@ -180,11 +168,7 @@ class DataUpload:
             if sender.keep(chunks_of(self._stored)):
                 raise DataLost("the servers no longer have all of the stored files that the new version needs")
             entries = self._pack_all(remote, sender, previous() if self._files else PackedFiles())
-            written = tuple(entry for entry in entries if entry.path not in self._uploaded)
-            uploaded = tuple(entry for entry in entries if entry.path in self._uploaded)
-            record = sender.finish(Manifest(entries=written, unchanged=uploaded), "input", INPUT_NAME)
-        size = record.file_bytes + sum(entry.size for entry in uploaded)
-        return replace(record, file_bytes=size, warning=self._warning)
+            return sender.finish(Manifest(entries=entries), "input", INPUT_NAME)
 
     def _pack_all(self, remote: Remote, sender: Sender, previous: PackedFiles) -> tuple[Entry, ...]:
         """Which packs are worth keeping is known only at the end, so the files of the other packs are read twice."""

@@ -9,7 +9,7 @@ import glob
 import os
 import re
 import stat
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from fnmatch import fnmatch, translate
 from pathlib import Path
@@ -28,11 +28,15 @@ from orch.sdk.launch.uploads.credentials import (
     untracked,
 )
 from orch.sdk.launch.uploads.ignored import IGNORE_FILE, Ignored
+from orch.task.pasting import shell_word
 
 _NEVER: Final = frozenset({".git", "__pycache__", KEPT})
+PLACEHOLDERS: Final = (".gitkeep", ".gitignore", ".keep")
+"""Files that only keep a directory in git."""
 LOOSE_LINKS: Final = "links to what is not uploaded"
 _IGNORED: Final = "ignored by git"
 _LEAVING: Final = "links that leave the directory"
+_WRITTEN: Final = "in what the run publishes or checkpoints"
 _INCLUDING: Final = "; to upload a path, use -include PATH or include=[PATH]"
 
 Stamp: TypeAlias = tuple[int, int, int, int]
@@ -64,6 +68,8 @@ class Tree:
     """Excluded paths that the run needs."""
     named: set[str] = field(default_factory=set)
     """The files that the user has named, or that the run needs. They travel even if they hold credentials."""
+    written: frozenset[str] = frozenset()
+    """The published paths and the checkpoint directory. Of their content, only what `include` names travels."""
 
     def __contains__(self, name: str) -> bool:
         return name in self.files or name in self.directories or name in self.links
@@ -83,6 +89,14 @@ class Tree:
                 self.unused_excludes = [unused for unused in self.unused_excludes if unused != pattern]
         return is_excluded
 
+    def check_unwritten(self, name: str) -> None:
+        """For a path that the run needs, and that `include` has not added. Raises: BadRequest."""
+        if places := self.written.intersection((name, *parents(name))):
+            raise BadRequest(
+                f"the run starts without the files of {min(places)}, which it publishes or checkpoints, but needs "
+                f"{name}: let the run write to another directory, or add -include {shell_word(name)}"
+            )
+
     def would_omit(self, name: str) -> bool:
         """Whether a file that no longer exists would be excluded or skipped, or looks like credentials."""
         places = (name, *parents(name))
@@ -91,7 +105,7 @@ class Tree:
             for pattern in self.exclude_patterns
             for place in places
         )
-        is_skipped = any(place in self.skipped for place in places)
+        is_skipped = any(place in self.skipped or place in self.written for place in places)
         is_excluded = is_excluded or self.excludes(name) or "." in self.exclude_patterns
         return is_excluded or is_skipped or is_named_like_credentials(name)
 
@@ -104,7 +118,7 @@ class Tree:
             by_reason.setdefault(reason, []).append(name + "/" * is_directory)
         lines = []
         for reason, names in by_reason.items():
-            advice = _INCLUDING if reason in (_IGNORED, _LEAVING) else ""
+            advice = _INCLUDING if reason in (_IGNORED, _LEAVING, _WRITTEN) else ""
             lines.append(not_uploaded(reason, names) + advice)
         if self.unused_excludes:
             lines.append(f"Warning: nothing to exclude matches {listed(self.unused_excludes)}")
@@ -151,6 +165,8 @@ def further_files(files: Mapping[str, bytes | Path], *, into: Tree) -> dict[str,
         for place in {place for name in names.values() for place in (name, *parents(name))}:
             into.exclude_matching(place)
     decided = {key for key, name in names.items() if name in into or into.excludes(name)}
+    for key in sorted(names.keys() - decided):
+        into.check_unwritten(names[key])
     withheld = untracked({key: path for key, path in local.items() if key not in decided and _holds_credentials(path)})
     into.skipped.update({names.get(key, str(local[key])): CREDENTIALS for key in withheld})
     return {key: content for key, content in files.items() if key not in withheld}
@@ -170,16 +186,18 @@ def survey(
     whole: bool = True,
     include: Sequence[str | Path] = (),
     exclude: Sequence[str | Path] = (),
+    written: Collection[str] = (),
 ) -> Tree:
     """The content to upload. `needed` are files and directories to upload even if they are ignored or excluded, or if
     the `whole` directory is not wanted. Of `include` and `exclude` the longer path decides, and `exclude` wins a tie.
-    An untracked credential file is uploaded only if `include` or `needed` has the file itself.
+    An untracked credential file is uploaded only if `include` or `needed` has the file itself. The `written`
+    directories travel empty, unless `include` names such a directory or its files.
 
     Raises: BadRequest, OSError.
     """
     if not root.is_dir():
         raise BadRequest(f"the working directory {root} does not exist")
-    tree = Tree(root.resolve())
+    tree = Tree(root.resolve(), written=frozenset(written))
     for pattern in exclude:
         _exclude(pattern, into=tree)
     if whole or tree.root in needed:
@@ -191,6 +209,7 @@ def survey(
         if name in tree.files:
             tree.named.add(name)
         elif name != "." and name not in tree and path.exists():
+            tree.check_unwritten(name)
             if tree.excludes(name):
                 tree.overruled_excludes.append(name)
             _add_named(name, Ignored(path, f"{name}/", tree.root) if path.is_dir() else None, into=tree)
@@ -284,6 +303,14 @@ def _add_named(name: str, ignored: Ignored | None, *, into: Tree) -> None:
         into.skipped[name] = "special files"
 
 
+def _leave_to_run(name: str, *, is_directory: bool, into: Tree) -> None:
+    """The directory itself travels, because a program may write there without creating that directory."""
+    if is_directory:
+        into.directories.add(name)
+    names = [f"{name}/{child}" for child in sorted(os.listdir(into.root / name))] if is_directory else [name]
+    into.skipped.update((one, _WRITTEN) for one in names if not one.endswith(PLACEHOLDERS) and not into.excludes(one))
+
+
 def _add_directory(prefix: str, ignored: Ignored | None, *, into: Tree) -> None:
     directory = f"{into.root}/{prefix}"
     children = sorted(os.listdir(directory))
@@ -307,6 +334,8 @@ def _add_directory(prefix: str, ignored: Ignored | None, *, into: Tree) -> None:
             into.skipped[name] = CREDENTIALS if not is_directory and is_named_like_credentials(name) else _IGNORED
         elif stat.S_ISREG(status.st_mode) and is_invitation(path, child):
             into.skipped[name] = INVITATIONS
+        elif name in into.written:
+            _leave_to_run(name, is_directory=is_directory, into=into)
         elif stat.S_ISREG(status.st_mode):
             into.files[name] = stamp_of(status)
         elif is_directory:

@@ -2,7 +2,7 @@
 
 from itertools import count
 
-from orch.core.run_data import leftovers, tree
+from orch.core.run_data import tree
 from orch.core.run_data.data_trees import subtree
 from orch.core.run_data.manifest import Entry, Kind, Manifest
 
@@ -30,11 +30,6 @@ class Disk:
         self.entries[entry.path] = entry
         self.listing[entry.path] = tree.Status(kind=entry.kind, size=entry.size, ctime_ns=next(_clock))
 
-    def begin(self, *, is_fresh):
-        self.start, removed = leftovers.plan_start(self.listing, self.baseline, PATHS, [OUT] * is_fresh)
-        for path in removed:
-            del self.listing[path], self.entries[path]
-
     def write(self, path):
         self._put(Entry(tree.parent_of(path), Kind.DIRECTORY))
         self._put(file_entry(path))
@@ -49,7 +44,5 @@ class Disk:
             checkpoint=CHECKPOINT,
         )
 
-    def published(self, name):
-        """The version's manifest, and its warning."""
-        files = subtree(leftovers.with_leftovers(self.generation(), self.start, self.listing), OUT)
-        return files, leftovers.warning_of(name, OUT, files, has_checkpoint=self.start.has_checkpoint)
+    def published(self):
+        return subtree(self.generation(), OUT)

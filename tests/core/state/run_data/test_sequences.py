@@ -14,7 +14,6 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
-from orch.core.run_data import leftovers
 from orch.core.run_data import manifest as manifests
 from orch.core.run_data.data_trees import tree_entries
 from orch.core.run_data.manifest import Manifest
@@ -40,10 +39,8 @@ DELETED = "deleted"
 
 @dataclass
 class Version:
-    origins: dict
-    """By file: empty if the successful attempt wrote the file."""
+    files: set
     inputs: set = field(default_factory=set)
-    has_warning: bool = False
 
 
 @dataclass
@@ -51,9 +48,9 @@ class Run:
     reference: str
     publishes: str
     after: str
-    is_fresh: bool
     saves: bool
     has_upload: bool
+    """Whether `-include` names a file of the published directory."""
     pin: str = ""
     resumes: str = ""
     """The run whose files this run has yet to get."""
@@ -130,7 +127,7 @@ class Sequence:
         name, file = self.rng.choice(NAMES), f"put-{self.count}"
         self.commit("upload 1", record(INPUT_NAME, "input", Manifest(entries=(file_entry(file.encode()),))))
         self.log.apply(DataVersionCreate(namespace="default", name=name, upload="upload 1"))
-        self.model.add(name, Version({file: ""}))
+        self.model.add(name, Version({file}))
 
     def tag(self):
         if self.model.versions:
@@ -157,7 +154,7 @@ class Sequence:
         rng, job_id = self.rng, f"job{self.count}"
         after = self.choose(lambda run: run.status != "failed") if rng.random() < 0.7 else ""
         reference = rng.choice(NAMES) + rng.choice(("", "", "", "@best"))
-        run = Run(reference, rng.choice((*NAMES, "")), after, *(rng.random() < 0.5 for _ in range(3)))
+        run = Run(reference, rng.choice((*NAMES, "")), after, *(rng.random() < 0.5 for _ in range(2)))
         run.pin = self.model.resolve(run)
         if run.pin == DELETED:
             with pytest.raises(BadRequest):
@@ -196,28 +193,22 @@ class Sequence:
             self.log.start(job_id)
             run.status = "running"
         disk = self.run_program(job_id, run)
-        if run.is_fresh and not run.has_checkpoint:
-            run.files = set()
-        origins = dict.fromkeys(run.files, "earlier attempt") | {f"part-{self.count}": ""}
-        has_warning = bool(run.files) and not run.has_checkpoint
-        run.files = set(origins)
-        if run.has_upload and not run.is_fresh:
-            origins["uploaded"], has_warning = "upload", True
+        run.files.add(f"part-{self.count}")
+        files = {*run.files, *["uploaded"] * run.has_upload}
         run.has_checkpoint |= run.saves
         ending = self.rng.choice(("retry", "move", "complete", "complete", "failed"))
         self.seen[ending] += 1
         if ending == "move":
             del self.disks[job_id]
         elif ending == "complete" or (ending == "failed" and not self.has_waiting_dependant(run)):
-            self.finish(job_id, ending, disk, Version(origins, {run.pin, *run.earlier_inputs}, has_warning))
+            self.finish(job_id, ending, disk, Version(files, {run.pin, *run.earlier_inputs}))
 
     def run_program(self, job_id, run):
         if job_id not in self.disks:
-            uploads = [file_entry(b"local/out/uploaded")] * (run.has_upload and not run.is_fresh)
+            uploads = [file_entry(b"local/out/uploaded")] * run.has_upload
             generation = manifests.merge(decoded(self.best_generation(job_id)) or [Manifest()])
             self.disks[job_id] = Disk(Manifest(entries=tuple(uploads)), generation)
         disk = self.disks[job_id]
-        disk.begin(is_fresh=run.is_fresh)
         disk.write(b"local/out/part-%d" % self.count)
         if run.saves:
             disk.write(b"local/ckpt/step")
@@ -230,8 +221,7 @@ class Sequence:
         run, (alloc,) = self.model.runs[job_id], self.log.state.allocs_by_job("default", job_id)
         run.status = status
         if status == "complete" and run.publishes:
-            files, warning = disk.published(run.publishes)
-            self.commit(job_id, record(candidate_name(run.publishes, alloc.id, 1), "input", files, warning=warning))
+            self.commit(job_id, record(candidate_name(run.publishes, alloc.id, 1), "input", disk.published()))
             run.published = self.model.add(run.publishes, version)
         states = {"main": TaskState(state="dead", failed=status == "failed")}
         self.log.apply(
@@ -267,9 +257,8 @@ class Sequence:
         state, found = self.log.state, {}
         for version in named_data.versions(state).values():
             (files,) = decoded(named_data.records_of(state, version))
-            origins = leftovers.origins(files)
-            listing = {entry.path.decode(): origins.get(entry.path, "") for entry in tree_entries([files])}
-            found[version.label] = Version(listing, set(version.inputs), bool(version.warnings))
+            listing = {entry.path.decode() for entry in tree_entries([files])}
+            found[version.label] = Version(listing, set(version.inputs))
         assert found == self.model.versions
         for job_id, run in self.model.runs.items():
             assert run.is_purged or self.log.inputs(job_id) == [run.pin or run.reference], job_id
@@ -297,7 +286,7 @@ def play(seeds):
 
 
 def test_versions_and_pins_agree_with_the_model():
-    assert play(range(40)).keys() >= {"retry", "move", "resume", "resume after", "moved name", "purge", "restore"}
+    assert play(range(100)).keys() >= {"retry", "move", "resume", "resume after", "moved name", "purge", "restore"}
 
 
 if __name__ == "__main__":

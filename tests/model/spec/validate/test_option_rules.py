@@ -1,6 +1,5 @@
 """Which values and combinations of a job's `orch` block are accepted, one row for each rule."""
 
-from orch.model.run_data.data_refs import ITEMS
 from orch.model.spec.intake.prepare import prepare
 from orch.model.spec.intake.settings import ANY_CLUSTER
 from orch.model.values import HOUR, SECOND
@@ -88,10 +87,6 @@ NO_LOGS = {"LogConfig": {"Disabled": True}}
     stall_timeout_without_a_sidecars_logs=(
         batch(STALL, more_tasks=[{**NO_LOGS, "Lifecycle": {"Hook": "prestart", "Sidecar": True}}]),
         "",
-    ),
-    fresh_path_of_an_array=(
-        batch(data={"Publish": [f"a:{ITEMS}out"], "Fresh": [f"{ITEMS}out"]}, Orch=ARRAY),
-        "that the task publishes",
     ),
     no_logs_without_a_stall_timeout=(batch({"Gang": True}, task=NO_LOGS), ""),
     requeue_with_a_time_limit=(batch({"RequeueAtTimeLimit": True}, group={"MaxRunDuration": HOUR}), ""),

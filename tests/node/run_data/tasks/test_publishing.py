@@ -1,4 +1,4 @@
-"""What a node removes before a start, and which candidates it commits, with real files and a store in memory."""
+"""Which candidates a node commits, with a store in memory."""
 
 from contextlib import nullcontext
 from types import SimpleNamespace
@@ -43,12 +43,6 @@ class Task:
         self.context.alloc = SimpleNamespace(alloc=alloc, job=job, group=job.task_groups[0], directories=directories)
         vars(self.context).update(task=job.task_groups[0].tasks[0], name="main", note=self.events.append)
 
-    def write(self, *names):
-        for name in names:
-            path = self.directory / "local" / name
-            path.parent.mkdir(parents=True, exist_ok=True)
-            path.write_text("data")
-
     def store_exit(self, *manifests, **fields):
         own = publishing.part_of(self.context)
         fields = {"slot": own.slot, "attempt": own.attempt, "is_final": True, **fields}
@@ -82,34 +76,8 @@ def files(*names, content=b"a"):
     )
 
 
-@cases(
-    "fresh, present, staying",
-    directory_that_is_not_fresh=([], ["out/old"], ["old"]),
-    fresh_directory=(["local/out"], ["out/deep/old", "other"], ["other"]),
-    fresh_directory_beside_a_checkpoint=(["local/out"], ["out/old", "c/w"], ["old", "w"]),
-    absent_fresh_directory=(["local/out"], [], []),
-)
-def test_start_removes_only_a(tmp_path, fresh, present, staying):
-    task = Task(tmp_path, Fresh=fresh)
-    task.write(*present)
-    publishing.prepare_start(task.context)
-    assert sorted(path.name for path in task.directory.rglob("*") if path.is_file()) == staying
-    assert len(task.events) == (len(staying) < len(present))
-
-
-@cases(
-    "before_start, warns",
-    own_files=([], False),
-    leftover=(["out/a"], True),
-    leftover_of_continued_work=(["out/a", "c/w"], False),
-)
-def test_candidate_of_one_task_with(tmp_path, before_start, warns):
-    task = Task(tmp_path)
-    task.write(*before_start)
-    publishing.prepare_start(task.context)
-    ((writer, paths, size, warning),) = task.publish(files(b"out/a", b"out/b", b"c/w"))
-    assert (writer, paths, size, "an earlier attempt" in warning) == ("a", [b"a", b"b"], 8, warns)
-    assert task.told == [f"Warning: {warning}"] * warns
+def test_candidate_of_one_task_has_the_published_files(tmp_path):
+    assert Task(tmp_path).publish(files(b"out/a", b"out/b", b"c/w")) == [("a", [b"a", b"b"], 8, "")]
 
 
 def test_task_without_data_commits_nothing(tmp_path):

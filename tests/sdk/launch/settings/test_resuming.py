@@ -161,7 +161,7 @@ def test_a_submitted_run_resumes_from_the_outputs_that_it_names(space, tmp_path,
     orch.run_command("true", **common, **settings)
     assert f"-generation {good}" in caplog.text
     with pytest.raises(NotFound, match="has stored only outputs"):
-        orch.run_command("true", **common, publish=["model:out:fresh"])
+        orch.run_command("true", **common, publish=["model:other"])
 
 
 def test_a_run_is_submitted_before_the_dependency_that_it_resumes_from_has_files(space, tmp_path):

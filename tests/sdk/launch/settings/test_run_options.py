@@ -120,20 +120,18 @@ DEFAULTS = {
     ),
     a_container_on_the_hosts_network=({"image": "python", "network": "host"}, {"task.Config.network_mode": "host"}),
     stored_paths=(
-        {"outputs": ["./out/"], "checkpoint": "state", "publish": ["model:best:fresh", "log:logs"]},
+        {"outputs": ["./out/"], "checkpoint": "state", "publish": ["model:best", "log:logs"]},
         {
             "task.Orch.Outputs": ["local/code/out"],
             "task.Orch.Checkpoint": "local/code/state",
             "task.Orch.Publish": ["model:local/code/best", "log:local/code/logs"],
-            "task.Orch.Fresh": ["local/code/best"],
         },
     ),
     an_array=(
-        {"array": "0-9%3", "checkpoint": "state", "outputs": ["out"], "publish": ["model:best:fresh"]},
+        {"array": "0-9%3", "checkpoint": "state", "outputs": ["out"], "publish": ["model:best"]},
         {
             "group.Count": 3,
             "task.Orch.Publish": ["model:items/best"],
-            "task.Orch.Fresh": None,
             "plan.array.outputs": ["best", "out"],
             "plan.array.checkpoint": "state",
             "plan.stop": ["SIGINT", 5],
@@ -218,14 +216,32 @@ def test_volumes_are_mounted_with_their_own_modes(node_space):
     assert node_space.plan("run")["writable"] == ["/out"]
 
 
-def test_inputs_fresh_paths_and_excluded_files_are_not_uploaded(run, space, tmp_path, caplog):
+def test_inputs_published_paths_and_excluded_files_are_not_uploaded(run, space, tmp_path, caplog):
     write(tmp_path, dict.fromkeys(("main.py", "data/rows", "data/load.py", "best/old", "logs/old", "big"), "x"))
     space.cluster.data.put("corpus", tmp_path / "data")
-    job = run(inputs=["corpus:data"], publish=["model:best:fresh", "log:logs"], exclude=["big"])
-    assert code_of(space, job) == ["logs/old", "main.py"]
+    job = run(inputs=["corpus:data"], publish=["model:best", "log:logs"], exclude=["big"])
+    assert code_of(space, job) == ["main.py"]
     assert job["task"]["Orch"]["Inputs"] == ["corpus@1:local/code/data"]
     assert "hides these files of the project from the run: data/load.py. " in caplog.text
     assert caplog.messages[-1].startswith("Input corpus@1 in ")
+
+
+@cases(
+    "settings, uploaded",
+    a_run=({}, []),
+    an_array=({"array": "0-1"}, []),
+    an_included_file=({"include": ["out/config"]}, ["out/config"]),
+    an_included_glob=({"include": ["**/c*g"]}, ["out/config"]),
+    an_included_directory=({"include": ["out"]}, ["out/config", "out/part"]),
+    an_included_checkpoint=({"include": ["out/saves"]}, ["out/saves/step"]),
+    an_included_parent=({"include": ["."]}, []),
+)
+def test_only_include_uploads_what_is_published_or_checkpointed_by(run, space, tmp_path, caplog, settings, uploaded):
+    write(tmp_path, dict.fromkeys(("main.py", "score", "out/config", "out/part", "out/saves/step"), "x"))
+    job = run(publish=["model:out", "score:score"], checkpoint="out/saves", **settings)
+    assert code_of(space, job) == ["main.py", *uploaded]
+    (note,) = (text for text in caplog.messages if text.startswith("Not uploaded"))
+    assert not any(name in note for name in uploaded) and "use -include PATH" in note
 
 
 def test_a_repository_gives_its_commit_and_says_which_files_are_the_projects(run, space, tmp_path, caplog):
@@ -243,7 +259,9 @@ def test_a_repository_gives_its_commit_and_says_which_files_are_the_projects(run
 @cases(
     "settings, message",
     an_input=({"inputs": ["corpus:src"]}, "would replace src/main.py"),
-    a_fresh_path=({"publish": ["model:src:fresh"]}, "starts without src, but needs src/main.py"),
+    a_published_path=({"publish": ["model:src"]}, "without the files of src, .* but needs src/main.py"),
+    a_checkpoint=({"checkpoint": "src"}, "add -include src/main.py"),
+    the_suffix_of_an_earlier_release=({"publish": ["model:out:fresh"]}, "remove :fresh from model:out:fresh"),
 )
 def test_no_data_hides_the_script(space, tmp_path, settings, message):
     write(tmp_path, {"src/main.py": "x"})
@@ -318,7 +336,7 @@ def test_a_download_goes_to_the_top_of_the_upload(directory, here, top):
 @cases(
     "given, moved",
     inputs=({"inputs": ["corpus:data"]}, {"inputs": ["corpus:src/data"]}),
-    published_paths=({"publish": ["model:../out:fresh"]}, {"publish": ["model:out:fresh"]}),
+    published_paths=({"publish": ["model:../out"]}, {"publish": ["model:out"]}),
     requirements=({"pip": ["six", "-e .", "more.txt"]}, {"pip": ["six", "-e ./src", "./src/more.txt"]}),
     a_path_object=({"project": Path("lib")}, {"project": "src/lib"}),
     excluded_paths=({"exclude": ["./*.log", "*.pt", "../raw"]}, {"exclude": ["src/*.log", "*.pt", "./raw"]}),
@@ -382,10 +400,11 @@ def test_the_own_blocks_of_a_task_join_those_of_the_run(as_list):
 
 def test_the_user_learns_what_is_not_uploaded_and_that_a_checkpoint_is_no_file(tmp_path, caplog):
     write(tmp_path, {".gitignore": "data", "data": "", "state.pt": ""})
-    prepare(ScriptedClient(), working_dir=tmp_path, checkpoint="state.pt", publish=["model:absent:fresh"])
+    prepare(ScriptedClient(), working_dir=tmp_path, checkpoint="state.pt", publish=["model:absent"])
     assert [message.partition(":")[0] for message in caplog.messages] == [
         "'state.pt' is a file here, but a directory in the run",
         "Not uploaded (ignored by git)",
+        "Not uploaded (in what the run publishes or checkpoints)",
     ]
 
 
@@ -437,7 +456,7 @@ def test_the_names_of_inputs_are_checked_before_the_upload_if_the_token_can_read
 
 def test_without_a_repository_only_hidden_scripts_get_a_warning(tmp_path, caplog):
     write(tmp_path, dict.fromkeys(("tools/deep/get.sh", "tools/rows", "data/rows", "out/old", "main.py"), ""))
-    data = DataSettings.of({"inputs": ["a:tools", "b:data", "c:absent"], "publish": ["model:out:fresh"]}, tmp_path)
-    assert data.hidden_paths(tmp_path, [tmp_path / "main.py"]) == ["tools", "data", "out"]
+    data = DataSettings.of({"inputs": ["a:tools", "b:data", "c:absent"], "publish": ["model:out"]}, tmp_path)
+    assert data.hidden_paths(tmp_path, [tmp_path / "main.py"]) == ["tools", "data"]
     (warning,) = caplog.messages
     assert "from the run: tools/deep/get.sh. " in warning
