@@ -36,7 +36,7 @@ def test_a_resumed_run_gets_the_earlier_runs_whole_checkpoint_and_no_local_save(
     assert output(team.run("ls -A state", checkpoint="state")) == ""
 
 
-def test_a_resumed_run_names_both_versions_and_its_lineage_has_both(team, caplog):
+def test_a_resumed_run_reads_the_earlier_version_unless_it_names_another(team, caplog):
     settings = {"inputs": ["corpus:data"], "checkpoint": "ckpt", "publish": ["model:out"]}
     team.put("corpus", {"f": "first"})
     first = team.run("cat data/f > ckpt/seen; exit 1", **settings)
@@ -44,10 +44,10 @@ def test_a_resumed_run_names_both_versions_and_its_lineage_has_both(team, caplog
     failure(first)
     team.world.collect(first.id, team.name)
     team.put("corpus", {"f": "second"})
-    second = team.run("mkdir out; cat ckpt/seen data/f > out/seen", resume=first.id, **settings).wait("complete", 60)
-    warning = "made with corpus@1, but this run reads corpus@2. To keep the first, use -input corpus@1:data"
-    assert warning in caplog.text
-    assert warning in (status := team.cli("job", "status", second.id)) and "corpus@2 in data: put" in status
+    script = "mkdir out; cat ckpt/seen data/f | tee out/seen"
+    assert output(second := team.run(script, resume=first.id, **settings)) == "firstfirst"
+    assert "corpus@1 in data: as in the resumed run, put" in team.cli("job", "status", second.id)
+    assert output(team.run(script, resume=first.id, **{**settings, "inputs": ["corpus@2:data"]})) == "firstsecond"
     assert team.data.show("model").versions[0].inputs == ("corpus@2", "corpus@1")
 
 

@@ -88,13 +88,6 @@ def test_an_input_is_shown_with_its_age(age, text):
     assert pinned_inputs.describe(given) == f"corpus@3 in data: put{text}"
 
 
-def test_the_warning_of_an_input_follows_its_line(monkeypatch):
-    given = InputInfo(ref="corpus@3", path="data", origin="put", time=0, warning="another version")
-    monkeypatch.setattr(pinned_inputs, "inputs_of", lambda *_: [given])
-    lines = ["Input corpus@3 in data: put", "Warning: another version"]
-    assert list(pinned_inputs.submission_lines(None, {}, None)) == lines
-
-
 @cases(
     "error, context, is_short",
     an_interrupt_of_a_wait=(KeyboardInterrupt, asyncio.CancelledError, True),

@@ -40,9 +40,7 @@ def input_fields(call: Call, job: responses.Job) -> list[tuple[str, object]]:
     """For `job status`: the versions that the job reads."""
     from orch.sdk.jobs.pinned_inputs import describe, inputs_of
 
-    inputs = inputs_of(call.client, job, job["Namespace"])
-    warnings = [("Warning", given.warning) for given in inputs if given.warning]
-    return [*(("Input", describe(given)) for given in inputs), *warnings]
+    return [("Input", describe(given)) for given in inputs_of(call.client, job, job["Namespace"])]
 
 
 def name_published(call: Call, job: JobHandle) -> None:

@@ -37,7 +37,7 @@ def pin_submission(state: Snapshot, job: Job) -> Submitted:
         kept = input_pins.pin_inputs(state, input_pins.with_sources(job, moved)).job
         if moved and not any(tasks_updated(kept, existing, group.name) for group in kept.task_groups):
             return Submitted(kept, references, tuple(_warning(source, pin) for source, pin in moved.items()))
-    return Submitted(input_pins.pin_inputs(state, job).job, references)
+    return Submitted(input_pins.pin_inputs(state, job, is_submission=True).job, references)
 
 
 def _has_work_to_lose(state: Snapshot, job: Job) -> bool:

@@ -32,7 +32,7 @@ class InputInfo(Record):
     """An input of a job. `ref` is its pin, or the reference as it was written while the job waits for a dependency.
 
     `origin` says for people where the version comes from, and `time` is when, in ns, or 0 without a version.
-    `warning` is set if the job continues the checkpoint of a run that has read another version.
+    `warning` is always empty, and is sent for clients of release 0.6.0, which require the field.
     """
 
     ref: str

@@ -28,11 +28,9 @@ def inputs_of(client: Client, job: Mapping[str, Any], namespace: str | None) -> 
 
 
 def submission_lines(client: Client, job: Mapping[str, Any], namespace: str | None) -> Iterator[str]:
-    """A line for each pin of a job that has just been submitted, and the warnings about those pins."""
+    """A line for each pin of a job that has just been submitted."""
     for given in inputs_of(client, job, namespace):
         yield f"Input {describe(given)}"
-        if given.warning:
-            yield f"Warning: {given.warning}"
 
 
 def describe(given: InputInfo) -> str:

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from orch.core.state.apply.run_data import add_record, drop_records
 from orch.core.state.rows.tables import Tables
-from orch.core.state.run_data import input_pins, stored
+from orch.core.state.run_data import input_pins, named_data, stored
 from orch.core.state.snapshot import Snapshot
 from orch.model.errors import BadRequest
 from orch.model.jobs.job import Job
@@ -15,9 +15,8 @@ from orch.model.run_data.stored import RESUME_AFTER, DataRecord
 
 
 def request_of(view: Snapshot, job: Job) -> DataRecord | None:
-    """The job's `RESUME_AFTER` record. In the log entry that registers the job, the record has no job index yet."""
-    keys = ((job.namespace, job.id, index, RESUME_AFTER) for index in (job.create_index, 0))
-    return next(filter(None, map(stored.records(view).get, keys)), None)
+    """The record that names the dependency to resume from, until that dependency has succeeded."""
+    return named_data.resume_record(view, job, RESUME_AFTER)
 
 
 def settle(job: Job, view: Snapshot, *, into: Tables) -> tuple[str, ...]:

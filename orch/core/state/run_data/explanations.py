@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 from orch.core.state.run_data import input_pins, named_data
 from orch.core.state.snapshot import Snapshot
@@ -10,22 +10,19 @@ from orch.model.errors import NotFound, UserError, short_list
 from orch.model.jobs.holds import dependencies_of
 from orch.model.jobs.job import SERVICE, SYSTEM, Job
 from orch.model.run_data.data_info import InputInfo
-from orch.model.run_data.data_refs import DataRef, Input, Source, all_inputs, is_same_data, parse_source, sources_of
+from orch.model.run_data.data_refs import DataRef, Source, all_inputs, sources_of
 from orch.model.run_data.named_data import OWNER_PREFIX, READING_JOBS, UPLOAD_PREFIX, DataName, DataVersion
 from orch.model.run_data.spans import masks_in
 from orch.model.run_data.stored import DataRecord, Owner
-from orch.task.pasting import shell_word
 
 
 def describe_inputs(state: Snapshot, job: Job) -> list[InputInfo]:
     """The inputs of the job's newest version, as `orch job status` shows them."""
-    earlier = list(map(parse_source, named_data.resumed_inputs(state, job)))
     described = []
     for given, written in zip(all_inputs(job), named_data.references_of(state, job), strict=True):
         origin, time = _origin(state, job, given.source, written)
         path = given.path.removeprefix("local/code/")
-        warning = _change(given._replace(path=path), earlier, sources_of(job))
-        described.append(InputInfo(ref=str(given.source), path=path, origin=origin, time=time, warning=warning))
+        described.append(InputInfo(ref=str(given.source), path=path, origin=origin, time=time, warning=""))
     return list(dict.fromkeys(described))
 
 
@@ -46,6 +43,8 @@ def _origin(state: Snapshot, job: Job, source: Source, written: Source | None) -
         origin = f"published by job {version.job_id}"
     else:
         origin = f"put by {version.owner}" if version.owner else "put"
+    if written is not None and not written.is_pinned and str(source) in named_data.resumed_inputs(state, job):
+        return f"as in the resumed run, {origin}", version.time
     if isinstance(written, DataRef) and written.tag:
         return f"tagged {written.tag}, {origin}", version.time
     # A user who writes a bare name and `after` probably expects the dependency's version.
@@ -64,23 +63,6 @@ def _pending(state: Snapshot, job: Job, source: Source) -> str:
     except UserError:
         pin = source
     return f"pinned when job {pin} succeeds" if isinstance(pin, str) else "not pinned, because it did not exist"
-
-
-def _change(given: Input, earlier: Sequence[Source], present: Collection[Source]) -> str:
-    """The warning if a resumed checkpoint was made with another version of this input; otherwise empty.
-
-    `earlier` are the sources of the resumed runs, latest run first, and `present` are the job's own sources.
-    """
-    earlier_versions = [source for source in earlier if is_same_data(source, given.source)]
-    # A run may read several versions of a name, so only an earlier version that the job lacks is a change.
-    lacking = [source for source in earlier_versions if source not in present]
-    if not lacking or given.source == earlier_versions[0]:
-        return ""
-    now = given.source if given.source.is_pinned else "a later version"
-    return (
-        f"the resumed checkpoint was made with {lacking[0]}, but this run reads {now}. "
-        f"To keep the first, use -input {shell_word(given._replace(source=lacking[0]))}"
-    )
 
 
 # --- deletions -------------------------------------------------------------------------------------------------------

@@ -6,11 +6,13 @@ the job. What a dependency has yet to produce is pinned in the log entry in whic
 Example: `train` publishes `model`, and `report` reads `model` after `evaluate`, which runs after `train`. At its
 submission, `report` keeps the bare name, and waits for its *producer* `train`. When `train` publishes `model@2`, the
 input becomes `model@2`. It stays so even if a user puts `model@3` before `report` starts.
+
+A job that continues the checkpoint of an earlier run keeps that run's pins, except where its input has a number.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from orch.core.state.run_data import named_data, stored
@@ -27,11 +29,13 @@ from orch.model.run_data.data_refs import (
     Source,
     cache_key,
     inputs_of,
+    is_same_data,
+    parse_source,
     published_by,
     sources_of,
     tasks_of,
 )
-from orch.model.run_data.stored import DataRecord, Generation, Owner
+from orch.model.run_data.stored import RESUME_AFTER, DataRecord, Generation, Owner
 from orch.model.runs.kinds import is_array
 from orch.task.pasting import shell_command, shell_word
 
@@ -58,13 +62,17 @@ class Ancestor(NamedTuple):
     """Whether the dependant cannot start before this job has succeeded."""
 
 
-def pin_inputs(state: Snapshot, job: Job) -> Pinned:
-    """Pin each input of the job that can be pinned now. Raises: UserError if an input does not exist."""
+def pin_inputs(state: Snapshot, job: Job, *, is_submission: bool = False) -> Pinned:
+    """Pin each input of the job that can be pinned now. Raises: UserError if an input does not exist.
+
+    The pins of a submission are written into its log entry, so those follow today's rules at any feature level.
+    """
+    resumed = resumed_pin if is_submission else state.rule(resumed_pin)
     pins: dict[Source, Source] = {}
     producers = []
     for source in sources_of(job):
         try:
-            pin = pin_source(state, job, source)
+            pin = resumed(state, job, source) or _pin_anew(state, job, source)
         except (BadRequest, NotFound) as error:
             raise BadRequest(f"input {source}: {error}") from None
         if isinstance(pin, str):
@@ -83,6 +91,10 @@ def pin_source(state: Snapshot, job: Job, source: Source) -> Source | str:
 
     Raises: BadRequest, NotFound.
     """
+    return state.rule(resumed_pin)(state, job, source) or _pin_anew(state, job, source)
+
+
+def _pin_anew(state: Snapshot, job: Job, source: Source) -> Source | str:
     if isinstance(source, DataRef):
         return _pin_name(state, job, source)
     return _pin_output(state, job, source)
@@ -213,6 +225,73 @@ def _published(state: Snapshot, namespace: str, ancestor: Ancestor, name: str) -
     # A purged job may have left no row, but its versions name the job.
     versions = state.versions_published_by(namespace, ancestor.job_id)
     return max((version.number for version in versions if version.name == name), default=0)
+
+
+# --- resumed runs ----------------------------------------------------------------------------------------------------
+
+
+def resumed_pin(state: Snapshot, job: Job, source: Source) -> Source | str | None:
+    """The version of this data that the resumed run has read, or the ID of the job for which that run waits.
+
+    None if the source has a number, or the job resumes no run that has read the data. Raises: BadRequest.
+    """
+    if source.is_pinned:
+        return None
+
+    def versions_in(sources: Iterable[Source]) -> list[Source]:
+        return [other for other in sources if is_same_data(_in_namespace(other, job), _in_namespace(source, job))]
+
+    earlier: list[Source] = []
+    run = job
+    # A dependency that has not finished has no checkpoint yet, so the job itself tells what it reads.
+    while (dependency := _resumed_dependency(state, run)) is not None:
+        run = dependency
+        for read in versions_in(sources_of(run)):
+            pin = read if read.is_pinned else pin_source(state, run, read)
+            if isinstance(pin, str):
+                return pin
+            earlier.append(pin)
+    earlier = list(dict.fromkeys((*earlier, *versions_in(map(parse_source, named_data.resumed_inputs(state, run))))))
+    if not earlier:
+        return None
+    kept = _counterpart(earlier, versions_in(sources_of(job)))
+    try:
+        return _pin_anew(state, job, kept)
+    except (BadRequest, NotFound) as error:
+        raise BadRequest(
+            f"the resumed run has read {kept}, but {error}. To continue on other data, write that version's number"
+        ) from None
+
+
+def _resumed_dependency(state: Snapshot, job: Job) -> Job | None:
+    request = named_data.resume_record(state, job, RESUME_AFTER)
+    ancestor = None if request is None else find_ancestor(state, job, request.content.inline.decode())
+    if ancestor is None or ancestor.job is None:
+        return None
+    is_later_namesake = 0 < job.create_index < ancestor.job.create_index  # which could lead back to this job
+    return None if is_later_namesake else ancestor.job
+
+
+def _in_namespace(source: Source, job: Job) -> Source:
+    """A pin does not name the job's own namespace."""
+    if isinstance(source, DataRef) and source.namespace == job.namespace:
+        return source._replace(namespace="")
+    return source
+
+
+def _counterpart(earlier: Sequence[Source], present: Sequence[Source]) -> Source:
+    """Which of the `earlier` versions an unnumbered source among the `present` sources means. Raises: BadRequest.
+
+    A checkpoint records its run's versions, latest run first, but not their directories.
+    """
+    if len(present) == 1 or len(earlier) == 1:
+        return earlier[0]
+    others = [version for version in earlier if version not in present]
+    if len(others) == 1 and sum(not source.is_pinned for source in present) == 1:
+        return others[0]
+    raise BadRequest(
+        f"the resumed run has read {short_list(list(map(str, earlier)))}: write the number of each of these inputs"
+    )
 
 
 # --- the outputs of jobs ---------------------------------------------------------------------------------------------

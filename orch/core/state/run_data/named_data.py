@@ -50,9 +50,15 @@ def references_of(state: Snapshot, job: Job) -> list[Source | None]:
     return list(map(parse_source, row.references))
 
 
+def resume_record(state: Snapshot, job: Job, name: str) -> DataRecord | None:
+    """A record of the job's starting point. Until the job is registered, the record has no job index."""
+    keys = ((job.namespace, job.id, index, name) for index in (job.create_index, 0))
+    return next(filter(None, map(stored.records(state).get, keys)), None)
+
+
 def resumed_inputs(state: Snapshot, job: Job) -> tuple[str, ...]:
     """What the runs have read whose checkpoint the job continues, the latest run first."""
-    first = stored.records(state).get((job.namespace, job.id, job.create_index, "resume.0"))
+    first = resume_record(state, job, "resume.0")
     return () if first is None else first.inputs
 
 

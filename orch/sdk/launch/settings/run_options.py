@@ -292,7 +292,8 @@ class RunOptions:
         generation = ""
         if self.settings.get("resume"):
             client, kept, generation = self._resuming(client, namespace, kept)
-        if not self.job.get("after"):  # or else a dependency may have yet to publish the name
+        # A dependency may have yet to publish the name, and a resumed run keeps its version when a tag is gone.
+        if not (self.job.get("after") or self.settings.get("resume")):
             self._data.check_names(client, namespace)
         volumes = [run_inputs.volume_block(client, namespace, volume) for volume in self._volumes]
         plan = {

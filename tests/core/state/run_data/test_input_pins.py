@@ -157,16 +157,6 @@ def test_origin_of_an_input_with_a(steps, origin):
     assert info.origin.startswith(origin)
 
 
-def test_the_warning_of_a_resumed_run_whose_input_is_not_pinned_yet_has_the_flag_that_keeps_the_first_version():
-    world = World().play(TRAIN)
-    task = {"Orch": {"Inputs": ["model:local/code/weights"]}}
-    world.apply(JobRegister(job=version(0, group(task=task), job_id="j", kind="batch", Orch={"After": ["train"]})))
-    world.store_record("j", "resume.0", kind="resume", inputs=("model@1",))
-    (info,) = world.described("j")
-    assert info.path == "weights"
-    assert info.warning.endswith("reads a later version. To keep the first, use -input model@1:weights")
-
-
 def test_a_deletion_names_an_endpoint_as_such():
     world = World()
     for number in (2, 3):

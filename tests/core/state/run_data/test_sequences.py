@@ -6,6 +6,7 @@ The model says which files each version has, and which version each run reads. F
 """
 
 import copy
+import dataclasses
 import sys
 from collections import Counter
 from dataclasses import dataclass, field
@@ -52,11 +53,14 @@ class Run:
     has_upload: bool
     """Whether `-include` names a file of the published directory."""
     pin: str = ""
+    resumed: str = ""
+    """The run whose pins this run keeps."""
     resumes: str = ""
     """The run whose files this run has yet to get."""
     files: set = field(default_factory=set)
     has_checkpoint: bool = False
-    earlier_inputs: set = field(default_factory=set)
+    earlier_inputs: tuple = ()
+    """Latest run first."""
     status: str = "new"
     published: str = ""
     is_purged: bool = False
@@ -83,6 +87,11 @@ class Model:
     def resolve(self, run):
         """The version that the run reads; empty while a dependency has yet to publish."""
         name, _, tag = run.reference.partition("@")
+        earlier = self.runs.get(run.resumed)
+        while earlier is not None:
+            if earlier.reference.startswith(name):
+                return earlier.pin if not earlier.pin or earlier.pin in self.versions else DELETED
+            earlier = self.runs.get(earlier.resumed)
         found = self.tags.get(name, DELETED) if tag else None
         ancestor = self.runs.get(run.after)
         while found is None and ancestor is not None:
@@ -94,7 +103,7 @@ class Model:
 
     def continue_from(self, run, earlier):
         run.resumes, run.files, run.has_checkpoint = "", set(earlier.files), earlier.has_checkpoint
-        run.earlier_inputs = {earlier.pin, *earlier.earlier_inputs}
+        run.earlier_inputs = (earlier.pin, *earlier.earlier_inputs)
 
 
 class Sequence:
@@ -155,18 +164,19 @@ class Sequence:
         after = self.choose(lambda run: run.status != "failed") if rng.random() < 0.7 else ""
         reference = rng.choice(NAMES) + rng.choice(("", "", "", "@best"))
         run = Run(reference, rng.choice((*NAMES, "")), after, *(rng.random() < 0.5 for _ in range(2)))
+        if rng.random() < 0.4 and (source := rng.choice((after, self.choose(lambda run: run.is_finished)))):
+            request = DataRecord(name=RESUME_AFTER, content=Content(size=len(source), inline=source.encode()))
+            self.commit(job_id, *resume_records(self.best_generation(source)), *[request] * bool(after))
+            run.resumes = run.resumed = source
+            if self.model.runs[source].is_finished:
+                self.model.continue_from(run, self.model.runs[source])
+            self.seen["resume after" if run.resumes else "resume"] += 1
         run.pin = self.model.resolve(run)
         if run.pin == DELETED:
             with pytest.raises(BadRequest):
                 self.send(job_id, run)
             return
-        if rng.random() < 0.4 and (source := rng.choice((after, self.choose(lambda run: run.is_finished)))):
-            request = DataRecord(name=RESUME_AFTER, content=Content(size=len(source), inline=source.encode()))
-            self.commit(job_id, *resume_records(self.best_generation(source)), *[request] * bool(after))
-            run.resumes = source
-            if self.model.runs[source].is_finished:
-                self.model.continue_from(run, self.model.runs[source])
-            self.seen["resume after" if run.resumes else "resume"] += 1
+        self.seen["kept pin"] += run.pin != self.model.resolve(dataclasses.replace(run, resumed=""))
         self.send(job_id, run)
         self.model.runs[job_id] = run
 
@@ -286,7 +296,8 @@ def play(seeds):
 
 
 def test_versions_and_pins_agree_with_the_model():
-    assert play(range(100)).keys() >= {"retry", "move", "resume", "resume after", "moved name", "purge", "restore"}
+    steps = {"retry", "move", "resume", "resume after", "kept pin", "moved name", "purge", "restore"}
+    assert play(range(100)).keys() >= steps
 
 
 if __name__ == "__main__":

@@ -349,21 +349,3 @@ def test_note_belongs_to_one_version():
     world = World()
     world.apply(DataNoteUpdate(namespace="default", name="model", number=2, note="good", meta=(("loss", "1"),)))
     assert (world.version(2).note, world.version(2).meta, world.version(3).note) == ("good", (("loss", "1"),), "")
-
-
-@cases(
-    "earlier, present, lacking",
-    same_version=(["model@2"], ["model@2"], ""),
-    other_version=(["model@1"], ["model@2"], "model@1"),
-    other_name=(["corpus@1"], ["model@2"], ""),
-    both_versions_are_still_read=(["model@1", "model@2"], ["model@2", "model@1"], ""),
-    change_that_an_earlier_resume_has_made=(["model@2", "model@1"], ["model@2"], ""),
-)
-def test_warning_of_a_resumed_run_with(earlier, present, lacking):
-    world = World().play(("register", "j", {"inputs": present}))
-    world.store_record("j", "resume.0", kind="resume", inputs=tuple(earlier))
-    warning = world.described("j")[0].warning
-    assert f"was made with {lacking}, but this run reads model@2" in warning if lacking else not warning
-    assert named_data.lineage_of(world.state, world.state.job("default", "j")) == tuple(
-        dict.fromkeys(present + earlier)
-    )

@@ -107,7 +107,6 @@ function JobInputs({ job }) {
   const inputs = useApi("data/inputs", { namespace: job.Namespace, job: job.ID }, POLL).data;
   if (!inputs?.length) return null;
   return html`<h2>Inputs</h2>
-    ${warningsOf(inputs.map((row) => row.Warning).filter(Boolean))}
     <${Table} label="Inputs" rows=${inputs} rowKey=${(row) => `${row.Ref} ${row.Path}`} columns=${{
       Input: (row) => (row.Time && !row.Ref.startsWith("job:") ? dataLink(row.Ref, job.Namespace) : row.Ref),
       Path: (row) => row.Path,
