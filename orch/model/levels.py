@@ -18,7 +18,13 @@ FORMAT_VERSION: Final = 7
 FIRST_LEVEL: Final = 4
 """The level of a stored state that names no level."""
 ADDED: Final[frozenset[str]] = frozenset(
-    {"DesiredTransition.completes_job", "Evaluation.wanted_workers", "JobOptions.run", "JobOptions.rerun"}
+    {
+        "DataVersionCreate.follows",
+        "DesiredTransition.completes_job",
+        "Evaluation.wanted_workers",
+        "JobOptions.run",
+        "JobOptions.rerun",
+    }
 )
 """What the newest level adds to the level before: commands as `Class`, and stored fields as `Class.attribute`."""
 FINALIZE: Final = "orch operator upgrade finalize"

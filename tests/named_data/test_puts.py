@@ -4,11 +4,14 @@ import inspect
 import os
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 import orch
 from orch.common.run_data.packing import Packer
+from orch.core.state.run_data import stored
+from orch.model.run_data.named_data import UPLOAD_PREFIX
 from orch.sdk.launch.uploads import data_upload
 from orch.sdk.launch.uploads.data_upload import DataUpload
 
@@ -21,20 +24,30 @@ def test_an_output_that_is_named_afterwards_has_only_what_the_run_wrote(team, ca
     assert team.read("model") == {"new": b"new\n"}
 
 
-@pytest.mark.parametrize(("base", "warns"), [("corpus", True), ("corpus@1", False)])
-def test_an_addition_names_the_version_that_was_made_meanwhile(team, monkeypatch, caplog, base, warns):
+@pytest.mark.parametrize(("base", "names"), [("corpus", "abc"), ("corpus@1", "ac")])
+def test_an_addition_keeps_what_was_added_meanwhile_unless_its_base_has_a_number(team, world, monkeypatch, base, names):
     def let_a_colleague_finish_first(*arguments):
         monkeypatch.undo()
-        team.data.put("corpus", team.write({"b": "2"}, "theirs"), base="corpus")
-        assert "lacks" not in caplog.text
         DataUpload.store(*arguments)
+        (team.directory / "mine/c").unlink()  # a second try reads no file
+        team.data.put("corpus", team.write({"a": "changed", "b": "b", "c": "theirs"}, "theirs"), base="corpus")
 
-    team.put("corpus", {"a": "1"})
+    team.put("corpus", {"a": "a"})
     monkeypatch.setattr(DataUpload, "store", let_a_colleague_finish_first)
-    team.data.put("corpus", team.write({"c": "3"}, "mine"), base=base)
-    assert ("corpus@3 builds on corpus@1, and lacks the changes of corpus@2" in caplog.text) == warns
-    team.data.put("corpus", team.directory / "mine", base="corpus@2")
-    assert team.read("corpus").keys() == {"a", "b", "c"}
+    version = team.data.put("corpus", team.write({"c": "c"}, "mine"), base=base)
+    expected = {name: name.encode() for name in names} | ({"a": b"changed"} if base == "corpus" else {})
+    assert (team.read("corpus"), version.ref) == (expected, "corpus@3")
+    assert version.inputs == ("corpus@2" if base == "corpus" else base,)
+    records = world.cluster.read(lambda state: list(stored.records(state).values()))
+    assert not [one for one in records if one.namespace == team.name and one.job_id.startswith(UPLOAD_PREFIX)]
+
+
+def test_concurrent_additions_lose_nothing(team):
+    team.put("corpus", {"first": "1"})
+    directories = [team.write({name: name}, name) for name in "abcdef"]
+    with ThreadPoolExecutor(len(directories)) as pool:
+        list(pool.map(lambda directory: team.data.put("corpus", directory, base="corpus"), directories))
+    assert team.read("corpus@7").keys() == {"first", *"abcdef"}
 
 
 @pytest.mark.parametrize("content", [b"new save", b"cut"])

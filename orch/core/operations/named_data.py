@@ -6,7 +6,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from orch.core.operations.base import Decision, Operation, operation, write
+from orch.core.operations.base import Decision, Operation, Subject, operation, write
 from orch.core.operations.context import Context
 from orch.core.operations.jobs import owner_of
 from orch.core.operations.stored import ResultResponse
@@ -29,6 +29,8 @@ from orch.task.pasting import shell_word
 MAX_TAGS: Final = 1000
 """Of one name."""
 MAX_NOTE_LENGTH: Final = 16_384
+FOLLOWS_LEVEL: Final = 7
+"""The feature level that has `DataVersionCreate.follows`."""
 
 
 def _own(namespace: str, text: str) -> DataRef:
@@ -44,6 +46,7 @@ class CreateDataVersion(Operation[ResultResponse]):
     """Make an upload the next version of a name. The result is the new version.
 
     The upload has an output of the job `job_id`, or the files of the version `base`, if those are set.
+    With `base_is_newest`, the request fails if the name has another newest version.
     """
 
     namespace: str
@@ -52,6 +55,10 @@ class CreateDataVersion(Operation[ResultResponse]):
     submitter: str = ""
     job_id: str = ""
     base: str = ""
+    base_is_newest: bool = False
+
+    def subject(self) -> Subject:
+        return Subject(f"data {self.namespace} {self.name}")
 
     def decide(self, snapshot: Snapshot, context: Context) -> Decision[ResultResponse]:
         check_name(self.name)
@@ -71,6 +78,10 @@ class CreateDataVersion(Operation[ResultResponse]):
         if self.base:
             base = named_data.find_version(snapshot, self.namespace, _own(self.namespace, self.base))
             command = replace(command, inputs=(base.label, *command.inputs))
+            if self.base_is_newest:
+                named_data.check_newest(snapshot, self.namespace, self.name, base.number)
+                if snapshot.level >= FOLLOWS_LEVEL:  # the lock does not hold back a job that publishes the name
+                    command = replace(command, follows=base.number)
         return Decision((command,), lambda index: {"Index": index})
 
 

@@ -122,6 +122,7 @@ class DataVersionCreate(Command):
     """Make the upload of the unregistered job `upload` the next version of a name.
 
     `job_id`, `commit` and `inputs` are the origin of an upload that has the files of a run or of another version.
+    With `follows`, the command fails unless that is the number of the name's newest version.
     """
 
     namespace: str
@@ -132,6 +133,7 @@ class DataVersionCreate(Command):
     job_id: str = ""
     commit: str = ""
     inputs: tuple[str, ...] = ()
+    follows: int = 0
 
 
 class DataNoteUpdate(Command):

@@ -19,7 +19,7 @@ from orch.common.run_data.transfer import Source, read_files, read_generation
 from orch.core.run_data import manifest as manifests
 from orch.core.run_data.data_trees import contest_warning, root_of_output, subtree, tree_entries
 from orch.core.run_data.manifest import Entry, Kind
-from orch.model.errors import BadRequest, NotFound, OrchError, UserError
+from orch.model.errors import BadRequest, Conflict, NotFound, OrchError, UserError
 from orch.model.run_data.data_info import DataInfo, DataVersionInfo
 from orch.model.run_data.data_refs import DataRef, OutputRef, check_name, parse_source
 from orch.model.run_data.named_data import UPLOAD_PREFIX
@@ -63,7 +63,8 @@ class NamedData:
         `.git` is left out, and so are untracked credential files, unless `include` has their paths or globs.
 
         The path `job:JOB:OUTPUT` means an output of a run that has succeeded. With a `base`, the new version also has
-        that version's other files. Neither those files nor a run's output pass through this machine.
+        that version's other files. Neither those files nor a run's output pass through this machine. If the base is
+        the name itself, the files are added to whichever version is the newest when the upload ends.
 
         A run imports `s3://BUCKET/PREFIX` or `gs://BUCKET/PREFIX`, with the credentials in this process's environment,
         or with none if `anonymous`. `disk` is the space that this run requests.
@@ -74,22 +75,10 @@ class NamedData:
         if include and not Path(path).is_dir():
             raise BadRequest(f"include applies only to a local directory, which {path} is not")
         if isinstance(path, str) and path.startswith(("s3://", "gs://")) and not os.path.lexists(path):
-            version = self._import(name, path, base=base, anonymous=anonymous, disk=disk)
-        elif anonymous or disk is not None:
+            return self._import(name, path, base=base, anonymous=anonymous, disk=disk)
+        if anonymous or disk is not None:
             raise BadRequest("anonymous and disk apply only to an import from s3:// or gs://")
-        else:
-            version = self._upload(name, path, base, include)
-        if base and DataRef.parse(base)._replace(namespace="") == DataRef(name):  # the user means the newest version
-            self._warn_if_overtaken(name, version)
-        return version
-
-    def _warn_if_overtaken(self, name: str, version: DataVersionInfo) -> None:
-        """Of two additions at once, the later would otherwise drop the files of the earlier without a word."""
-        base = DataRef.parse(version.inputs[0])
-        between = [other.ref for other in self.show(name).versions if base.number < other.number < version.number]
-        if between:
-            loss = f"{version.ref} builds on {base}, and lacks the changes of {listed(between)}"
-            log.warning("Warning: %s. To have both, put the files again with -base %s", loss, between[0])
+        return self._upload(name, path, base, include)
 
     def _upload(self, name: str, path: str | Path, base: str, include: Sequence[str | Path] = ()) -> DataVersionInfo:
         output = (
@@ -100,23 +89,41 @@ class NamedData:
         files = DataUpload(None if output else Path(path), include)
         for note in files.notes():
             log.warning("%s", note)
-        client, upload = self._connect(), secrets.token_hex(16)
-        origin = {}
+        client = self._connect()
+        origin: dict[str, object] = {}
         if isinstance(output, OutputRef):
             origin["Job"] = output.job_id
             files.add_stored(map(_as_new, _output_files(client, output)))
-        if base:
-            origin["Base"] = self._pinned_base(base)
-            with self._open(origin["Base"]) as (_, ranks):
-                files.add_stored(map(_as_new, tree_entries(ranks)))
-        job = client.namespace or "default", UPLOAD_PREFIX + upload
-        files.store(client, job, partial(packed_files, client, name))
+        if base and _means_newest(base, name):
+            origin["BaseIsNewest"] = True
+        return self._create(client, name, files, base, origin)
+
+    def _create(
+        self, client: Client, name: str, files: DataUpload, base: str, origin: Mapping[str, object]
+    ) -> DataVersionInfo:
+        """Each conflict means that another writer has finished, so the tries need no bound."""
+        namespace = client.namespace or "default"
+        rejected: builtins.list[str] = []  # an upload keeps its chunks for the next try
         try:
-            return msgspec.convert(api.put_data_name(name, {"Upload": upload, **origin}).send(client), DataVersionInfo)
-        except UserError:
-            with suppress(OrchError):  # the servers let such an upload expire
-                api.delete_blobs(namespace=job[0], job=job[1]).send(client)
-            raise
+            while True:
+                upload = secrets.token_hex(16)
+                pinned = self._pinned_base(base) if base else ""
+                if pinned:
+                    with self._open(pinned) as (_, ranks):
+                        files.set_base(map(_as_new, tree_entries(ranks)))
+                files.store(client, (namespace, UPLOAD_PREFIX + upload), partial(packed_files, client, name))
+                try:
+                    request = api.put_data_name(name, {"Upload": upload, "Base": pinned, **origin})
+                    return msgspec.convert(request.send(client), DataVersionInfo)
+                except UserError as error:
+                    rejected.append(upload)
+                    may_be_overtaken = isinstance(error, Conflict) and "BaseIsNewest" in origin
+                    if not may_be_overtaken or self._pinned_base(base) == pinned:
+                        raise
+        finally:
+            for upload in rejected:
+                with suppress(OrchError):  # the servers let such an upload expire
+                    api.delete_blobs(namespace=namespace, job=UPLOAD_PREFIX + upload).send(client)
 
     def _pinned_base(self, base: str) -> str:
         ref = self.show(base).versions[0].ref
@@ -128,7 +135,9 @@ class NamedData:
         """Without a base the run publishes the version itself, so the import outlasts this process."""
         from orch.sdk.data import bucket_import  # slow, and only an import needs runs
 
-        base = self._pinned_base(base) if base else ""
+        if base:
+            pinned = self._pinned_base(base)  # rejects a wrong base before the import
+            base = base if _means_newest(base, name) else pinned
         publish_as = "" if base else name
         run = bucket_import.submit_import(self._connect(), url, publish_as=publish_as, anonymous=anonymous, disk=disk)
         log.warning("Run %s imports %s", run.id, url)
@@ -218,6 +227,10 @@ class NamedData:
             if warning := contest_warning(ref, ranks):
                 log.warning("%s", warning)
             yield remote, ranks
+
+
+def _means_newest(base: str, name: str) -> bool:
+    return DataRef.parse(base)._replace(namespace="") == DataRef(name)
 
 
 def _output_files(client: Client, output: OutputRef) -> Sequence[Entry]:

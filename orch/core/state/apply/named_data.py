@@ -66,10 +66,12 @@ class _Files(NamedTuple):
 
 
 def create_version(command: DataVersionCreate, view: Snapshot, *, into: Tables) -> None:
-    """Turn a client's upload into the next version of a name. Raises: NotFound if the upload has expired."""
+    """Turn a client's upload into the next version of a name. Raises: NotFound if it has expired; Conflict."""
     upload = stored.records(view).get((command.namespace, command.upload, 0, INPUT_NAME))
     if upload is None:
         raise NotFound(f'the servers have no upload for "{command.name}": put the files again')
+    if command.follows:
+        named_data.check_newest(view, command.namespace, command.name, command.follows)
     version = DataVersion(
         namespace=command.namespace,
         name=command.name,

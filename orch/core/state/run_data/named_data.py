@@ -10,7 +10,7 @@ from operator import attrgetter
 
 from orch.core.state.run_data import stored
 from orch.core.state.snapshot import Snapshot
-from orch.model.errors import NotFound, short_list
+from orch.model.errors import Conflict, NotFound, short_list
 from orch.model.jobs.job import DEAD, SERVICE, SYSTEM, Job
 from orch.model.run_data.data_refs import LIST_ADVICE, DataRef, Source, all_inputs, parse_source, sources_of
 from orch.model.run_data.named_data import (
@@ -126,6 +126,13 @@ def find_version(state: Snapshot, reader: str, ref: DataRef) -> DataVersion:
         fate = "was deleted" if number <= name.last_number else "does not exist"
         raise NotFound(f"{ref} {fate}: the newest version is {ref.full_name}@{name.numbers[-1]}")
     return version
+
+
+def check_newest(state: Snapshot, namespace: str, name: str, number: int) -> None:
+    """Raises: Conflict unless the version with this number is the name's newest; NotFound."""
+    newest = find_version(state, namespace, DataRef(name))
+    if newest.number != number:
+        raise Conflict(f"the files were added to {name}@{number}, but the newest version is now {newest.label}")
 
 
 def users_of(

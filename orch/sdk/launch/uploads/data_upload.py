@@ -55,6 +55,9 @@ class DataUpload:
         self._others: list[Entry] = []
         self._bytes = 0
         self._stored: list[Entry] = []
+        self._base_start = 0
+        """Where the entries of the base begin in `_stored`."""
+        self._sent: Sequence[Entry] = ()
         self._skipped: dict[str, str] = {}
         """With the reasons."""
         if path is None:
@@ -149,6 +152,15 @@ class DataUpload:
             entry for entry in wanted if entry.path not in present and leaves.isdisjoint(ancestors([entry.path]))
         )
 
+    def set_base(self, entries: Iterable[Entry]) -> None:
+        """Add the files of a version last. After `store`, they replace the earlier base, and no file is read again."""
+        if self._sent:
+            of_base = {entry.path for entry in self._stored[self._base_start :]}
+            self._stored = [entry for entry in self._sent if entry.path not in of_base]
+            self._files, self._others, self._bytes, self._sent = {}, [], 0, ()
+        self._base_start = len(self._stored)
+        self.add_stored(entries)
+
     def store(self, client: Client, job: JobKey, previous: Callable[[], PackedFiles] = PackedFiles) -> None:
         """Send what the store lacks, and commit the manifest as the upload of `job`. Raises: OrchError.
 
@@ -167,7 +179,7 @@ class DataUpload:
         with Meter("Uploading", self._bytes) as meter, Sender(remote, meter.advance) as sender:
             if sender.keep(chunks_of(self._stored)):
                 raise DataLost("the servers no longer have all of the stored files that the new version needs")
-            entries = self._pack_all(remote, sender, previous() if self._files else PackedFiles())
+            self._sent = entries = self._pack_all(remote, sender, previous() if self._files else PackedFiles())
             return sender.finish(Manifest(entries=entries), "input", INPUT_NAME)
 
     def _pack_all(self, remote: Remote, sender: Sender, previous: PackedFiles) -> tuple[Entry, ...]:

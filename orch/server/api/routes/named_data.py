@@ -55,6 +55,8 @@ class DataUpload(Record):
     """For the lineage: the job whose output the files are."""
     base: str = ""
     """For the lineage: the version that the files add to."""
+    base_is_newest: bool = False
+    """Respond with 409 and keep the upload, unless `base` is still the name's newest version."""
 
 
 class DataNote(Record):
@@ -218,7 +220,13 @@ async def create_data_version(server: Server, query: Query) -> Any:
     """Make an upload the next version of a name. `orch data put` and the SDK send the upload."""
     given = query.read(DataUpload)
     request = CreateDataVersion(
-        query.namespace, query.path["ref"], given.upload, query.principal.accessor, job_id=given.job, base=given.base
+        query.namespace,
+        query.path["ref"],
+        given.upload,
+        query.principal.accessor,
+        job_id=given.job,
+        base=given.base,
+        base_is_newest=given.base_is_newest,
     )
     await _check_size(server, query.namespace, given.upload)
     version = unpack((await _execute(server, request))["Result"], DataVersion)

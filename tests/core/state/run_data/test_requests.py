@@ -1,5 +1,7 @@
 """The requests that change named data, from the decision to the state."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from orch.core.operations.context import Context
@@ -14,6 +16,7 @@ from orch.core.operations.named_data import (
 from orch.core.state.run_data import named_data
 from orch.model.errors import BadRequest, Conflict, NotFound
 from orch.model.run_data.stored import INPUT_NAME
+from tests.core.state.run_data.name_log import Log
 from tests.core.state.run_data.name_world import World
 from tests.support import run_blocks
 from tests.support.cases import cases
@@ -127,3 +130,15 @@ def test_output_of_a_failed_run_makes_no_version():
     world = World().play(("register", "j"), ("store_files", "j"), ("fail", "j"))
     with pytest.raises(BadRequest, match="has not succeeded"):
         decide(world, CreateDataVersion(OWN, "model", "2", job_id="j"))
+
+
+@cases("level, follows", today=(7, 2), during_an_upgrade=(6, 0))
+def test_an_addition_must_build_on_the_newest_version(level, follows):
+    log = Log(level)
+    log.put("model")
+    log.put("model")
+    context = SimpleNamespace(now=9)
+    with pytest.raises(Conflict, match="the newest version is now model@2"):
+        CreateDataVersion(OWN, "model", "2", base="model@1", base_is_newest=True).decide(log.state, context)
+    request = CreateDataVersion(OWN, "model", "2", base="model@2", base_is_newest=True)
+    assert [command.follows for command in request.decide(log.state, context).commands] == [follows]

@@ -135,7 +135,15 @@ class Sequence:
     def put(self):
         name, file = self.rng.choice(NAMES), f"put-{self.count}"
         self.commit("upload 1", record(INPUT_NAME, "input", Manifest(entries=(file_entry(file.encode()),))))
-        self.log.apply(DataVersionCreate(namespace="default", name=name, upload="upload 1"))
+        versions = [int(ref.partition("@")[2]) for ref in self.model.versions if ref.startswith(name)]
+        follows = self.rng.choice((0, *versions))
+        command = DataVersionCreate(namespace="default", name=name, upload="upload 1", follows=follows)
+        if follows and follows != versions[-1]:
+            with pytest.raises(Conflict):
+                self.log.apply(command)
+            self.seen["overtaken"] += 1
+            command = replace(command, follows=versions[-1])
+        self.log.apply(command)
         self.model.add(name, Version({file}))
 
     def tag(self):
@@ -296,7 +304,7 @@ def play(seeds):
 
 
 def test_versions_and_pins_agree_with_the_model():
-    steps = {"retry", "move", "resume", "resume after", "kept pin", "moved name", "purge", "restore"}
+    steps = {"retry", "move", "resume", "resume after", "kept pin", "overtaken", "moved name", "purge", "restore"}
     assert play(range(100)).keys() >= steps
 
 
