@@ -15,11 +15,12 @@ pytestmark = pytest.mark.slow
 PUBLISH = {"Publish": ["model:local/out"]}
 
 
-def test_a_gang_counts_a_file_once_and_names_the_files_on_which_its_ranks_differ(team):
-    job = team.submit("gang", "mkdir out; echo same > out/w; echo $NOMAD_ALLOC_INDEX > out/loss", PUBLISH, **GANG)
-    printed = stderr(team, job)
-    assert team.data.show("model").versions[0].size == sum(map(len, team.read("model").values())) == 7
-    assert "different versions of loss, and model has only one" in printed
+def test_a_gang_counts_a_file_once_and_fails_if_its_ranks_differ(team):
+    job = team.submit("differs", "mkdir out; echo $NOMAD_ALLOC_INDEX > out/loss", PUBLISH, **GANG)
+    assert "different contents to local/out/loss" in failure(job)
+    assert team.data.list() == []
+    team.submit("gang", "mkdir out; echo same > out/w", PUBLISH, **GANG).wait("complete", 60)
+    assert team.data.show("model").versions[0].size == sum(map(len, team.read("model").values())) == 5
 
 
 def test_readers_learn_that_a_version_has_the_file_of_only_one_allocation(team):

@@ -7,8 +7,8 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from msgspec.structs import replace
 
-from orch.core.run_data.manifest import Entry, Kind, Manifest, contested, entries_below, merge
-from orch.core.run_data.tree import listed, parent_of, shown
+from orch.core.run_data.manifest import Entry, Kind, Manifest, conflicting, contested, entries_below, merge
+from orch.core.run_data.tree import is_within, listed, parent_of, shown
 from orch.model.errors import BadRequest, NotFound
 
 
@@ -65,8 +65,17 @@ def tree_entries(ranks: Sequence[Manifest], output: str = "") -> list[Entry]:
     return [by_path[path] for path in sorted(by_path)]
 
 
+def check_ranks(ranks: Sequence[Manifest], roots: Sequence[bytes], exempt: Sequence[bytes] = ()) -> None:
+    """Raises: BadRequest if the merged tree would lack what a rank has written below `roots`, outside `exempt`."""
+    if paths := [path for path in conflicting(ranks) if is_within(path, roots) and not is_within(path, exempt)]:
+        raise BadRequest(
+            f"several ranks have written different contents to {listed(paths)}: "
+            "let one rank write each file, or put the rank into the file's name"
+        )
+
+
 def contest_warning(name: str, ranks: Sequence[Manifest]) -> str:
-    """Empty unless the merged tree lacks what some rank has written."""
+    """Empty unless the merged tree lacks what an allocation has written. `check_ranks` sees only a gang's ranks."""
     if len(ranks) < 2 or not (paths := contested(ranks)):
         return ""
     return (

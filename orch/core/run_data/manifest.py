@@ -241,3 +241,11 @@ def contested(ranks: Sequence[Manifest]) -> list[bytes]:
         own = (entry for entry in manifest.entries if entry.creator == creator)
         paths.update(entry.path for entry in own if owned.setdefault(entry.path, entry.digest) != entry.digest)
     return sorted(paths)
+
+
+def conflicting(ranks: Sequence[Manifest]) -> list[bytes]:
+    """The `contested` files, without restored databases that have journals: a reader changes those files too."""
+    paths = (entry.path for manifest in ranks for entry in (*manifest.entries, *manifest.removed) if entry.creator)
+    databases = {path.rpartition(b"-")[0] for path in paths if path.endswith(_JOURNALS)}
+    restored = {database + suffix for database in databases for suffix in (b"", *_JOURNALS)}
+    return [path for path in contested(ranks) if path not in restored]

@@ -223,12 +223,12 @@ class RunDataHook(TaskHook):
     def _publish(self, result: ExitResult) -> ExitResult:
         """A store that fails is awaited, so any other error would only recur after another run of the program."""
         try:
-            if published_paths(self.context.task):
-                with self._lock:
-                    self._load_storer().publish(partial(gives_up_storing, self.context))
+            with self._lock:
+                self._load_storer().publish(partial(gives_up_storing, self.context))
         except (OrchError, OSError) as error:
             is_interrupted = self.context.alloc.cancellation.is_set()
-            return replace(result, error=f"cannot publish: {error}", cannot_publish=not is_interrupted)
+            action = "publish" if published_paths(self.context.task) else "complete the outputs"
+            return replace(result, error=f"cannot {action}: {error}", cannot_publish=not is_interrupted)
         return result
 
     def _note_exit(self, result: ExitResult, exited_at: float, *, was_stopped: bool) -> None:

@@ -4,7 +4,18 @@ import msgspec
 import pytest
 from blake3 import blake3
 
-from orch.core.run_data.manifest import Entry, Kind, Manifest, contested, decode, encode, file_digest, local_path, merge
+from orch.core.run_data.manifest import (
+    Entry,
+    Kind,
+    Manifest,
+    conflicting,
+    contested,
+    decode,
+    encode,
+    file_digest,
+    local_path,
+    merge,
+)
 from orch.model.errors import BadRequest
 
 
@@ -121,3 +132,12 @@ def test_a_merge_keeps_what_each_rank_says_about_its_files():
 def test_a_directory_with_the_name_of_a_database_displaces_no_file():
     ranks = [Manifest(entries=(Entry(b"a", Kind.DIRECTORY),)), Manifest(entries=(Entry(b"a-wal"),))]
     assert {entry.path for entry in merge(ranks).entries} == {b"a", b"a-wal"}
+
+
+@pytest.mark.parametrize("creator", [0, 1])
+def test_ranks_conflict_unless_they_have_opened_a_restored_database(creator):
+    paths = (b"db", b"db-wal", b"rows")
+    ranks = [
+        Manifest(entries=tuple(Entry(path, digest=text, creator=creator) for path in paths)) for text in (b"a", b"b")
+    ]
+    assert conflicting(ranks) == list(paths[2:] if creator else paths)

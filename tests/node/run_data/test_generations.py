@@ -365,7 +365,7 @@ def test_the_rank_that_created_a_file_beats_a_rank_that_rewrote_its_restored_cop
 
 def test_a_download_names_the_outputs_of_which_several_ranks_wrote_a_version(run, tmp_path):
     run.start('write("out/score", str(rank)), write("out/same"), write(f"out/{rank}")', outputs=["out"], **GANG)
-    run.end()
+    run.end("failed")
     warnings = []
     download(run.client, (run.namespace, run.name), tmp_path / "download", warn=warnings.append)
     assert (tmp_path / "download/out/score").read_text() == "1"

@@ -3,7 +3,7 @@
 import pytest
 
 from orch.core.lifecycle.restart import ExitResult
-from tests.node.task_hooks.runs import CHECKPOINT
+from tests.node.task_hooks.runs import CHECKPOINT, OUTPUT
 from tests.support.cases import cases
 from tests.support.history import batch
 
@@ -30,13 +30,32 @@ def test_the_last_rank_of_the_group_fails_if_no_rank_has_written_data(runs, work
 
 
 @cases("have_others_exited", other_groups_that_still_run=False, other_groups_that_have_exited=True)
-def test_the_last_rank_of_the_group_warns_of_a_contested_path_and_states_the_size_beside(runs, have_others_exited):
+def test_the_last_rank_of_the_group_states_the_size_beside(runs, have_others_exited):
     head, first, second, tail = start_groups(runs, 2)
     for task in (head, tail) if have_others_exited else ():
         task.exit()
     for task, text in ((second, "2222"), (first, "1111")):
-        task.write({"model/weights": text, f"model/{text}": "x"})
+        task.write({"model/weights": "same", f"model/{text}": "x"})
         assert task.exit() == ExitResult()
-    assert ["different versions of weights" in task.stderr() for task in (second, first)] == [False, True]
     candidates = [record for record in runs.committed if record.kind == "input"]
     assert [record.file_bytes for record in candidates] == [5, 5, 6]
+
+
+@cases(
+    "options, job_options, path, fails",
+    a_published_directory=({"Publish": ["model:local/code/out"]}, {}, "out/rows", True),
+    a_published_directory_beside_an_output=({"Publish": ["a:local/code/a"], **OUTPUT}, {}, "a/rows", True),
+    an_output=(OUTPUT, {}, "out/rows", True),
+    a_checkpoint=({**CHECKPOINT, **OUTPUT}, {}, "c/state", False),
+    an_output_that_is_the_checkpoint=({"Checkpoint": "local/code/out", **OUTPUT}, {}, "out/state", True),
+    own_checkpoints=({"Checkpoint": "local/code/out", **OUTPUT}, {"RestoreOwnFiles": True}, "out/state", False),
+)
+def test_the_last_rank_fails_for_good_if_ranks_differ_in(runs, options, job_options, path, fails):
+    results = []
+    for rank, task in enumerate(runs.start_gang(options, **job_options)):
+        task.write({path: str(rank), "out/same": "equal"})
+        results.append(task.exit())
+    first, last = results
+    assert first == ExitResult()
+    assert (f"different contents to {path}: " in last.error, last.cannot_publish) == (fails, fails)
+    assert last.is_successful != fails

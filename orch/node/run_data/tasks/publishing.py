@@ -4,6 +4,7 @@ The servers make the candidates a version when the whole job succeeds (`core/sta
 cannot read manifests, so the node also works out the version's size.
 
 - After a successful exit, `commit_candidates` commits a record for each published name.
+- Ranks that have written different contents to one path fail the gang. `check_gang` checks the other outputs.
 - A published link into an input would lead nowhere for a reader, so `LinkedInputs` puts the input's files in its place.
 
 Example: a gang of two publishes `out/` as `model`. Rank 0 ends first, and commits its own files unchecked. Rank 1 then
@@ -22,7 +23,7 @@ from msgspec.structs import replace
 from orch.common.run_data.packing import Packer, Read, unpack
 from orch.common.run_data.transfer import Sender, read_ranks
 from orch.core.run_data import input_links, protocol
-from orch.core.run_data.data_trees import contest_warning, subtree, tree_entries
+from orch.core.run_data.data_trees import check_ranks, subtree, tree_entries
 from orch.core.run_data.manifest import Entry, Kind, Manifest, merge
 from orch.core.run_data.tree import shown
 from orch.model.errors import BadRequest
@@ -30,16 +31,27 @@ from orch.model.run_data.data_refs import OutputRef, inputs_of
 from orch.model.run_data.named_data import candidate_name, size_writer
 from orch.model.run_data.stored import DataRecord
 from orch.node.run_data.tasks.declared import group_ranks, input_paths, part_of, published_paths
-from orch.node.run_data.tasks.transfers import Notices, Transfer
+from orch.node.run_data.tasks.transfers import Transfer
 from orch.node.state.context import TaskContext
 
 _OWN_STORE: Final = ""
 """The namespace that `connect` takes for the task's own store."""
 
 
-def commit_candidates(
-    context: TaskContext, notices: Notices, connect: Callable[[str], Transfer], own: Manifest
-) -> None:
+def check_gang(context: TaskContext, connect: Callable[[str], Transfer]) -> None:
+    """Check the outputs of all ranks, once the last rank has stored its exit. Raises: OrchError, OSError."""
+    ranks = part_of(context).ranks
+    if ranks == 1:
+        return
+    with connect(_OWN_STORE) as transfer:
+        parts = _exits(context, transfer, range(ranks))
+    options = context.alloc.job.orch
+    has_own_checkpoints = options is not None and options.restore_own_files
+    outputs = [path for part in parts for path in part.outputs]
+    check_ranks(parts, outputs, [part.checkpoint for part in parts if has_own_checkpoints])
+
+
+def commit_candidates(context: TaskContext, connect: Callable[[str], Transfer], own: Manifest) -> None:
     """Commit a candidate for each name that the task publishes, all or none. Raises: OrchError, OSError.
 
     `own` is the manifest that this rank has stored at its exit. The store has its chunks, so only manifests are sent.
@@ -49,7 +61,10 @@ def commit_candidates(
     published = published_paths(context.task)
     records = []
     with connect(_OWN_STORE) as transfer, Sender(transfer.remote) as sender:
-        final_parts = _final_parts(context, transfer, own)
+        ranks = group_ranks(context)  # other groups do not publish the name, and may still be running
+        final_parts = [own] if len(ranks) == 1 else _exits(context, transfer, ranks)
+        if len(final_parts) > 1:
+            check_ranks(final_parts, list(published.values()))
         inputs = LinkedInputs(context, connect)
 
         def candidate(name: str, writer: str, files: Manifest, size: int) -> DataRecord:
@@ -59,8 +74,8 @@ def commit_candidates(
         for name, root in published.items():
             own_tree = inputs.subtree(own, root, sender)
             rank_trees = [own_tree if part is own else inputs.subtree(part, root) for part in final_parts]
-            if rank_trees:  # only a rank that sees all parts can judge the whole tree
-                _check_tree(name, root, rank_trees, notices)
+            if rank_trees and not merge(rank_trees).file_bytes:  # only a rank that sees all parts can judge
+                raise BadRequest(f'the task wrote no data to {shown(root)}, which it must publish as "{name}"')
             records.append(candidate(name, alloc_id, own_tree, _merged_size([own_tree])))
             if len(rank_trees) > 1:
                 # Ranks may have the same paths, so their sizes do not add up. A record without files states the total.
@@ -141,35 +156,21 @@ def _reader_of(blocks: Iterable[memoryview]) -> Read:
     return lambda _size: bytes(next(remaining, b""))
 
 
-def _final_parts(context: TaskContext, transfer: Transfer, own: Manifest) -> list[Manifest]:
-    """The manifests that the group's ranks have stored at their exits; empty while one of those is missing.
+def _exits(context: TaskContext, transfer: Transfer, ranks: range) -> list[Manifest]:
+    """The manifests that these ranks have stored at their exits; empty while one of those is missing.
 
-    Each rank has stored its own manifest before it asks, so at least the group's last rank gets the manifests.
-    The ranks of other groups do not publish the name, and may still be running.
+    Each rank has stored its own manifest before it asks, so at least the last rank gets the manifests.
     """
-    ranks = group_ranks(context)
-    if len(ranks) == 1:
-        return [own]
     part = part_of(context)
 
-    def is_exit_of_group(record: DataRecord) -> bool:
+    def is_exit(record: DataRecord) -> bool:
         other = record.part
         if other is None or (other.slot, other.attempt) != (part.slot, part.attempt):
             return False
         return other.is_final and other.rank in ranks
 
     for generation in transfer.remote.describe(with_incomplete=True).generations:
-        exits = tuple(filter(is_exit_of_group, generation))
+        exits = tuple(filter(is_exit, generation))
         if len(exits) == len(ranks):
             return read_ranks(transfer.remote, exits)
     return []
-
-
-def _check_tree(name: str, root: bytes, ranks: Sequence[Manifest], notices: Notices) -> None:
-    """Raises: BadRequest if the files have no data."""
-    tree = merge(ranks)
-    if not tree.file_bytes:
-        raise BadRequest(f'the task wrote no data to {shown(root)}, which it must publish as "{name}"')
-    about_contested_paths = contest_warning(name, ranks)
-    if about_contested_paths:
-        notices.tell(about_contested_paths)

@@ -24,8 +24,8 @@ from orch.node.processes.freezer import Freezer
 from orch.node.run_data.tasks import transfers
 from orch.node.run_data.tasks.capture import Capture
 from orch.node.run_data.tasks.declarations import Declarations, Declarer
-from orch.node.run_data.tasks.declared import input_paths
-from orch.node.run_data.tasks.publishing import commit_candidates
+from orch.node.run_data.tasks.declared import input_paths, published_paths
+from orch.node.run_data.tasks.publishing import check_gang, commit_candidates
 from orch.node.run_data.tasks.snapshot import FileChanged, Snapshot
 from orch.node.run_data.tasks.transfers import Notices, Transfer
 from orch.node.run_data.tasks.undeclared import Undeclared, find_undeclared
@@ -318,13 +318,15 @@ class Storer:
                     undeclared = undeclared.reduced()
 
     def publish(self, gives_up: Callable[[float], bool]) -> None:
-        """Commit what the task publishes, after `store_final`. Raises: OrchError, OSError."""
+        """After `store_final`: check a gang's outputs, and commit what is published. Raises: OrchError, OSError."""
         waiting_text = "The task has exited, and waits until its files can be published"
 
         def connect(namespace: str) -> Transfer:
             return Transfer(self._context, self._notices, waiting_text, gives_up, namespace=namespace)
 
-        commit_candidates(self._context, self._notices, connect, self._uploader.final_manifest)
+        check_gang(self._context, connect)
+        if published_paths(self._context.task):
+            commit_candidates(self._context, connect, self._uploader.final_manifest)
 
     def missing_outputs(self) -> list[bytes]:
         """The outputs that the last scan lacks. An uploaded file counts only if another rank may have written it."""

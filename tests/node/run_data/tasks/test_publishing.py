@@ -35,7 +35,7 @@ class Task:
         options = {"Checkpoint": "local/c", "Publish": ["model:local/out"], **options}
         group = {"Name": "api", "Count": ranks, "Tasks": [{"Name": "main", "Driver": "exec", "Orch": options}]}
         job = make_job(kind="batch", TaskGroups=[group])
-        self.directory, self.store, self.told, self.events = directory / "main", Store(), [], []
+        self.directory, self.store, self.events = directory / "main", Store(), []
         self.directory.mkdir()
         self.context = TaskContext.__new__(TaskContext)
         directories = SimpleNamespace(root=directory, task=directory.joinpath)
@@ -56,7 +56,7 @@ class Task:
     def publish(self, own):
         """Returns the writer, the paths, the size and the warning of each committed record."""
         transfer = nullcontext(SimpleNamespace(remote=self.store))
-        publishing.commit_candidates(self.context, SimpleNamespace(tell=self.told.append), lambda _: transfer, own)
+        publishing.commit_candidates(self.context, lambda _: transfer, own)
         ((alloc_id, records),) = self.store.commits
         assert alloc_id == "a"
         return [
@@ -88,17 +88,23 @@ def test_task_without_data_commits_nothing(tmp_path):
 
 
 @cases(
-    "other_rank, fields, total, is_contested",
-    distinct_files=(files(b"out/b"), {}, 8, False),
-    same_file=(files(b"out/a"), {}, 4, False),
-    same_path_with_other_content=(files(b"out/a", content=b"b"), {}, 4, True),
-    ranks_that_still_run=(files(b"out/b"), {"is_final": False}, None, False),
-    exit_of_another_task=(files(b"out/b"), {"slot": "other"}, None, False),
-    exit_of_an_earlier_attempt=(files(b"out/b"), {"attempt": 99}, None, False),
+    "other_rank, fields, total",
+    distinct_files=(files(b"out/b"), {}, 8),
+    same_file=(files(b"out/a"), {}, 4),
+    ranks_that_still_run=(files(b"out/b"), {"is_final": False}, None),
+    exit_of_another_task=(files(b"out/b"), {"slot": "other"}, None),
+    exit_of_an_earlier_attempt=(files(b"out/b"), {"attempt": 99}, None),
 )
-def test_last_rank_states_the_size_of_a_gang_with(tmp_path, other_rank, fields, total, is_contested):
+def test_last_rank_states_the_size_of_a_gang_with(tmp_path, other_rank, fields, total):
     task, own = Task(tmp_path, ranks=2), files(b"out/a")
     task.store_exit(own, other_rank, **fields)
     stated = [("size-a", [], total, "")] if total else []
     assert task.publish(own) == [("a", [b"a"], 4, ""), *stated]
-    assert ["different versions of a" in text for text in task.told] == [True] * is_contested
+
+
+def test_ranks_that_differ_commit_nothing(tmp_path):
+    task, own = Task(tmp_path, ranks=2), files(b"out/a")
+    task.store_exit(own, files(b"out/a", content=b"b"))
+    with pytest.raises(BadRequest, match="different contents to local/out/a"):
+        task.publish(own)
+    assert not task.store.commits
