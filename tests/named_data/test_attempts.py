@@ -1,11 +1,15 @@
 """What a version gets from earlier attempts and from inputs, and what orch says about that."""
 
+import os
+import re
 import sqlite3
 from contextlib import closing
+from pathlib import Path
 
 import pytest
 
-from tests.named_data.teams import Team, failure, output
+import orch
+from tests.named_data.teams import Team, failure, output, stderr
 from tests.support.marks import needs_isolation
 from tests.support.wait import wait_until
 
@@ -29,6 +33,35 @@ def interrupted(team, how, save="true", **options):
         team.world.client.put(f"/v1/allocation/{job.allocations()[0]['ID']}/stop", namespace=team.name)
     wait_until(team.data.list, timeout=60)
     return job, team.data.show("rows").versions[0]
+
+
+@pytest.mark.parametrize("how", ["retry", "move"])
+def test_without_a_checkpoint_a_version_has_only_the_last_attempts_files(team, how):
+    job, _ = interrupted(team, how)
+    assert sorted(team.data.files("rows")) == ["same", "second"]
+    (generation,) = re.findall(r"`orch job outputs -generation (\w+) prepare`", stderr(team, job))
+    assert sorted(path.name for path in job.download(team.directory, generation=generation)) == ["first", "same"]
+
+
+def test_a_retry_that_appends_publishes_each_row_once(team):
+    mark = "$NOMAD_ALLOC_DIR/tried"
+    script = f"mkdir -p out; seq 50 >> out/rows; test -e {mark} || {{ touch {mark}; exit 1; }}; seq 51 100 >> out/rows"
+    team.run(script, publish=["table:out"], retries=1).wait("complete", 60)
+    assert len(team.read("table")["rows"].split()) == 100
+
+
+def test_the_retry_of_a_function_starts_from_the_upload_too(team):
+    @orch.function(cluster=team.cluster, cpu=10, memory=200, publish=["table:rows"], retries=1)
+    def append():
+        with open("rows", "a") as file:
+            file.write("row")
+        mark = Path(os.environ["NOMAD_ALLOC_DIR"], "tried")
+        if not mark.exists():
+            mark.touch()
+            raise RuntimeError("once")
+
+    append.submit().wait("complete", 60)
+    assert team.read("table") == {"rows": b"row"}
 
 
 def test_an_attempt_that_continues_from_its_checkpoint_keeps_the_published_files(team):

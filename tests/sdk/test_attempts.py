@@ -61,10 +61,19 @@ def test_a_preempted_script_resumes_only_when_its_last_checkpoint_is_stored(runn
     lines(urgent)
 
 
-def test_a_retry_keeps_the_files_that_the_first_attempt_changed(start, tmp_path):
+@pytest.mark.parametrize("saves", [False, True])
+def test_a_retry_keeps_the_files_that_the_first_attempt_changed_only_with_a_checkpoint(start, tmp_path, saves):
     write(tmp_path, {"state": "uploaded"})
-    code = "was = open('state').read(); print(was); open('state', 'w').write('changed'); exit(was == 'uploaded')"
-    assert lines(start(code, retries=1)) == ["uploaded", "changed"]
+    code = f"""
+        import os, pathlib
+        print(open("state").read())
+        open("state", "w").write("changed")
+        mark = pathlib.Path(os.environ["ORCH_CHECKPOINT_DIR" if {saves} else "NOMAD_ALLOC_DIR"], "tried")
+        if not mark.exists():
+            mark.touch()
+            exit(1)
+    """
+    assert lines(start(code, retries=1)) == ["uploaded", "changed" if saves else "uploaded"]
 
 
 def test_a_requeued_script_continues_from_its_checkpoint_without_a_retry(running, tmp_path):

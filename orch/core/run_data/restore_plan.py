@@ -2,6 +2,8 @@
 
 `model/run_data/generations.py` orders the generations. This module adds what only the node knows: which generations
 are this task's, and whether the files on the node are already the best. `node/run_data/tasks/restore.py` does the I/O.
+
+A batch task without a checkpoint does all of its work again, so that task gets none of its earlier outputs.
 """
 
 from __future__ import annotations
@@ -10,8 +12,11 @@ from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple
 
 from orch.core.run_data.lineage import UNDECLARED, Lineage
+from orch.core.run_data.manifest import Entry, Kind, Manifest
+from orch.core.run_data.tree import Baseline, Listing, ancestors
 from orch.model.run_data.generations import by_preference, generation_id, parts_of, torn_first_save
 from orch.model.run_data.stored import Generation
+from orch.task.pasting import shell_command
 
 
 class RestorePlan(NamedTuple):
@@ -70,3 +75,61 @@ def plan_restore(
         return RestorePlan(candidates, note=f"The last declared save replaces the node's files, because {UNDECLARED}")
     has_best_files = generation_id(candidates[0]) == on_node.base
     return RestorePlan() if has_best_files else RestorePlan(candidates)
+
+
+def has_checkpoint(generation: Manifest) -> bool:
+    """Whether an attempt can continue from the generation. A program that declares a save may have saved to outputs."""
+    saves = generation.below([generation.checkpoint])
+    return generation.declares or any(entry.kind is not Kind.DIRECTORY for entry in saves)
+
+
+def note_on_starting_over(own: Sequence[Generation], set_aside: str, *, is_resume: bool) -> str:
+    """What stderr says if an attempt has no checkpoint. `set_aside` is the directory of the files that stay."""
+    origin = "the resumed run's files" if is_resume else "its upload"
+    sentences = [f"The earlier attempt has left no checkpoint, so the task starts from {origin}"]
+    if own:
+        command = shell_command("orch job outputs", own[0][0].job_id, generation=generation_id(own[0]))
+        sentences.append(f"`{command}` downloads that attempt's files")
+    if set_aside:
+        sentences.append(
+            f"The files that are not stored are in {set_aside}/ of the task directory, for `orch alloc fs`"
+        )
+    return ". ".join(sentences)
+
+
+class Clearing(NamedTuple):
+    """What becomes of each path before a task starts over on its node."""
+
+    kept: Collection[bytes]
+    """The files that are still as they were before the first start."""
+    stored: Sequence[bytes]
+    """The written files of which the store has a copy."""
+    unstored: Sequence[bytes]
+    directories: Sequence[bytes]
+    """Those that the task has made, deepest first."""
+
+
+def plan_clearing(listing: Listing, baseline: Baseline, stored: Iterable[Entry], *, has_artifacts: bool) -> Clearing:
+    """Sort the files on the node. `stored` are the entries of the last generation."""
+    uploads = {*baseline.uploaded, *baseline.other_uploads}
+    # An artifact is downloaded only once, so its files stay even if the task has changed them.
+    kept = set(baseline.listing.keys() - uploads - baseline.restored.keys()) if has_artifacts else set()
+    kept.update(path for path, (_, status) in baseline.watched.items() if listing.get(path) == status)
+    kept.update(
+        path
+        for path in baseline.uploaded.keys() - baseline.restored.keys()
+        if path in listing and baseline.is_untouched(path, listing[path])
+    )
+    # The node does not watch uploads such as `.git`, and only writes those again.
+    unwatched = set(baseline.other_uploads) - baseline.watched.keys()
+    others = sorted(listing.keys() - kept - unwatched)
+    files = [path for path in others if listing[path].kind is not Kind.DIRECTORY]
+    copies = {(entry.path, entry.size, entry.mtime_ns) for entry in stored}
+    is_stored = {path: (path, listing[path].size, listing[path].mtime_ns) in copies for path in files}
+    directories = set(others) - set(files) - uploads - ancestors(uploads)
+    return Clearing(
+        kept,
+        [path for path in files if is_stored[path]],
+        [path for path in files if not is_stored[path]],
+        sorted(directories, reverse=True),
+    )

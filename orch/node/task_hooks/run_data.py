@@ -20,11 +20,11 @@ from orch.core.run_data.manifest import Manifest
 from orch.core.run_data.tree import shown
 from orch.model.allocs.termination import Reason, reason_of
 from orch.model.errors import BadRequest, DataLost, OrchError
-from orch.model.jobs.job import SYSTEM
+from orch.model.jobs.job import BATCH, SYSTEM
 from orch.model.run_data.data_refs import stored_paths
 from orch.model.runs.kinds import has_upload
 from orch.node.processes.freezer import Freezer
-from orch.node.run_data.tasks import declarations, storer
+from orch.node.run_data.tasks import declarations, earlier_attempt, storer
 from orch.node.run_data.tasks.baseline import (
     has_baseline,
     load_baseline,
@@ -76,6 +76,8 @@ class RunDataHook(TaskHook):
         self._storer: storer.Storer | None = None
         self._has_restored = False
         """Whether this agent has filled the task directory."""
+        self._has_dropped_files = False
+        """Whether the store's newest files are not the task's, so that even an exit without files must be stored."""
         self._is_watching = False
         """Whether this agent has started or adopted the task, and so learns of the exit at once."""
         self._polls: StorePolls | None = None
@@ -122,6 +124,10 @@ class RunDataHook(TaskHook):
         if self.may_block and not has_baseline(context):
             self._with_store(Restore.run)
             self._has_restored = True
+        elif self._lacks_checkpoint(lineage):
+            self._with_store(Restore.start_over)
+            with self._lock:
+                self._storer = None  # which has the earlier baseline
         elif may_wait and context.has_rebooted:
             self._with_store(Restore.run if lineage.is_exit_stored else Restore.rewrite_upload)
         elif may_wait and lineage.should_go_back:
@@ -133,7 +139,18 @@ class RunDataHook(TaskHook):
             with self._lock:
                 self._note_start()
 
-    def _with_store(self, restore: Callable[[Restore], None]) -> None:
+    def _lacks_checkpoint(self, lineage: Lineage) -> bool:
+        """Whether a batch task is about to restart, and to do all of its work again."""
+        context = self.context
+        has_started = context.has_run or lineage.exit is not None
+        if not (self.works_at_exit and has_started) or context.alloc.job.type != BATCH or lineage.declares:
+            return False
+        try:
+            return not earlier_attempt.has_checkpoint(context)
+        except OSError as error:
+            raise SetupFailed(events.setup_failure(f"cannot list the checkpoint: {error}"), recoverable=True) from None
+
+    def _with_store(self, step: Callable[[Restore], None]) -> None:
         context = self.context
         cancellation = context.cancellation
 
@@ -145,11 +162,12 @@ class RunDataHook(TaskHook):
             with Transfer(
                 context, self._notices, "The task waits for its run data", lambda _: False, check
             ) as transfer:
-                restore(Restore(context, self._notices, transfer))
+                step(restore := Restore(context, self._notices, transfer))
         except (OrchError, OSError) as error:
             check()
             event = events.setup_failure(f"cannot restore the run's files: {error}")
             raise SetupFailed(event, recoverable=not isinstance(error, DataLost | BadRequest)) from None
+        self._has_dropped_files |= restore.has_dropped_files
         self._notices.resolve("The task has its run data")
 
     def _note_start(self) -> None:
@@ -205,7 +223,7 @@ class RunDataHook(TaskHook):
             try:
                 self._note_exit(result, exited_at, was_stopped=was_stopped)
                 gives_up = partial(gives_up_storing, self.context)
-                self._load_storer().store_final(gives_up, may_skip=self._has_restored)
+                self._load_storer().store_final(gives_up, may_skip=self._has_restored and not self._has_dropped_files)
                 if must_write_outputs(self.context) and (missing := self._load_storer().missing_outputs()):
                     problem = f"the task did not write its output {shown(missing[0])}"
             except (OrchError, OSError) as error:

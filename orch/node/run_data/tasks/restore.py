@@ -22,8 +22,9 @@ from orch.core.run_data.manifest import MAX_MANIFEST_BYTES, PACKED_BYTES, Entry,
 from orch.core.run_data.own_files import own_part
 from orch.core.run_data.protocol import JobData
 from orch.model.errors import BadRequest, DataLost, NotFound
+from orch.model.jobs.job import BATCH
 from orch.model.jobs.mapped_user import mapped_user
-from orch.model.run_data.generations import notes_on_choice
+from orch.model.run_data.generations import is_good, notes_on_choice, repeated_id
 from orch.model.run_data.names import release_of
 from orch.model.run_data.stored import Generation
 from orch.model.runs.kinds import has_upload
@@ -31,6 +32,7 @@ from orch.model.util.sizes import MIB
 from orch.node.run_data.host.cache import CachedSource
 from orch.node.run_data.host.scanner import MAX_PATH_BYTES, Cursor, walk
 from orch.node.run_data.host.writer import Ownership, Writer
+from orch.node.run_data.tasks import earlier_attempt
 from orch.node.run_data.tasks.baseline import load_baseline, load_lineage, save_baseline, save_lineage
 from orch.node.run_data.tasks.declared import local_directories, part_of, paths_of, works_of
 from orch.node.run_data.tasks.transfers import Notices, Transfer
@@ -63,6 +65,9 @@ class Restore:
         self._cache = context.shared.uploads
         self._earlier: tree.Baseline | None = None
         """The baseline of a task that goes back."""
+        self._cleared: earlier_attempt.Cleared | None = None
+        self.has_dropped_files = False
+        """Whether the task starts without the files of its newest generation."""
 
     def run(self) -> None:
         """Before the first start: write the upload, and the best generation on top."""
@@ -72,6 +77,16 @@ class Restore:
         """Before a restart: replace the checkpoint and outputs if another generation is better."""
         self._earlier = load_baseline(self._context)
         self._with_lookups(self._restore)
+
+    def start_over(self) -> None:
+        """Before a restart without a checkpoint on the node: begin as an attempt on another node would."""
+        self._earlier = load_baseline(self._context)
+
+        def restore(data: JobData) -> None:
+            self._clear(self._upload(data, self._cached), self._own_generations(data))
+            self._restore(data)
+
+        self._with_lookups(restore)
 
     def rewrite_upload(self) -> None:
         """After a reboot: write the upload again, but not the checkpoint and outputs, which the store may lack."""
@@ -111,25 +126,73 @@ class Restore:
     def _restore(self, data: JobData) -> None:
         own = self._own_generations(data)
         inherited = data.resume if self._paths.roots else ()
-        on_node = None if self._earlier is None else load_lineage(self._context)
+        on_node = None if self._earlier is None or self._cleared else load_lineage(self._context)
         plan = restore_plan.plan_restore(own, inherited, on_node, has_artifacts=bool(self._context.task.artifacts))
         if plan.starts_over:
-            self._write(self._upload(data, self._cached), (), is_resume=False, starts_over=True)
+            self._begin_anew(self._upload(data, self._cached), own, ())
         self._tell(plan.note)
         if plan.starts_over or not plan.candidates:
             return
         upload = self._upload(data, self._cached)
-        for generation in plan.candidates:
+        context = self._context
+        is_later_attempt = self._cleared or (context.alloc.alloc.previous_allocation and not data.generations)
+        has_nothing = not (own or inherited) and self._paths.roots and context.alloc.job.type == BATCH
+        if (has_nothing and is_later_attempt) or not self._continue(upload, plan.candidates, own, inherited):
+            self._begin_anew(upload, own, inherited)
+            set_aside = self._cleared.set_aside if self._cleared else ""
+            self._tell(restore_plan.note_on_starting_over(own, set_aside, is_resume=bool(inherited)))
+
+    def _continue(
+        self, upload: Manifest, candidates: Sequence[Generation], own: Sequence[Generation], inherited: Generation
+    ) -> bool:
+        """Write the first candidate that is not lost. Returns False if the task has no checkpoint to continue from."""
+        lacks_checkpoint = False
+        for generation in candidates:
+            is_resume = bool(generation) and generation is inherited
+            if is_resume and (lacks_checkpoint or self._cleared):
+                return False
             try:
-                self._write(upload, generation, is_resume=bool(generation) and generation is inherited)
+                if self._write(upload, generation, is_resume=is_resume):
+                    for note in notes_on_choice(own, generation):
+                        self._notices.tell(note)
+                    return True
             except _GenerationLost as error:
-                if generation is plan.candidates[-1]:
+                if generation is candidates[-1] and not lacks_checkpoint:
                     raise
                 self._notices.tell(f"The newest checkpoint is lost, so the task uses the checkpoint before it: {error}")
-            else:
-                for note in notes_on_choice(own, generation):
-                    self._notices.tell(note)
-                return
+                continue
+            if is_good(generation):  # only a failure may have come between the deletion of a save and the next save
+                return False
+            lacks_checkpoint = True
+        return False
+
+    def _begin_anew(self, upload: Manifest, own: Sequence[Generation], inherited: Generation) -> None:
+        self._clear(upload, own)
+        self._write(upload, inherited, is_resume=bool(inherited), starts_over=True)
+        self.has_dropped_files = bool(own)
+
+    def _clear(self, upload: Manifest, own: Sequence[Generation]) -> None:
+        """At a restart, take away what the task has written, and write its changed uploads again."""
+        context, earlier = self._context, self._earlier
+        if earlier is None or self._cleared:
+            return
+        last = Manifest()
+        with suppress(DataLost):  # the files are then set aside
+            last = merge(read_ranks(self._transfer.remote, own[0])) if own else last
+        # The store soon drops a generation that only repeats another, although its undeclared files may be newer.
+        is_repeat = bool(own and repeated_id(own[0], own))
+        cleared = earlier_attempt.clear(context, earlier, last.entries if is_repeat else last.stored_entries)
+        # If the restore is interrupted, the next start must not take the files for the task's own.
+        lineage = load_lineage(context)
+        ending = replace(lineage.exit or lineages.Moment(), reason_not_to_restore="the task starts over")
+        save_lineage(context, replace(lineage, base="", exit=ending, is_exit_stored=True))
+        others = [entry for entry in upload.entries if not tree.is_within(entry.path, self._paths.roots)]
+        roots = earlier_attempt.cleared_roots(context)
+        changed = (entry for entry in others if tree.is_within(entry.path, roots) and entry.path not in cleared.kept)
+        written = others if context.has_rebooted else list(changed)
+        self._write_entries({entry.path: entry for entry in written}, {})
+        watched = {**earlier.watched, **watched_uploads(context.directory, written)}
+        self._earlier, self._cleared = replace(earlier, watched=watched, edited=()), cleared
 
     def _tell(self, note: str) -> None:
         if note:
@@ -159,13 +222,16 @@ class Restore:
             self._tell(note)
         return own
 
-    def _write(self, upload: Manifest, generation: Generation, *, is_resume: bool, starts_over: bool = False) -> None:
+    def _write(self, upload: Manifest, generation: Generation, *, is_resume: bool, starts_over: bool = False) -> bool:
+        """Returns False, and writes nothing, for a batch task's own generation that has no checkpoint."""
         context = self._context
         try:
             ranks = read_ranks(self._transfer.remote, generation)
         except DataLost as error:
             raise _GenerationLost(str(error)) from None
         merged = merge(ranks) if ranks else Manifest()
+        if ranks and not is_resume and context.alloc.job.type == BATCH and not restore_plan.has_checkpoint(merged):
+            return False
         stored, parts = self._share_of(merged, ranks, generation)
         if is_resume:
             stored = tree.with_uploaded_checkpoint(stored)
@@ -179,7 +245,7 @@ class Restore:
         restored = {entry.path: entry for entry in stored.entries}
         if self._earlier is not None:
             entries = {path: entry for path, entry in entries.items() if tree.is_within(path, self._paths.roots)}
-        if generation or starts_over:
+        if generation or (starts_over and not context.task.artifacts):
             self._remove_all_but(entries)
         self._write_entries(entries, restored, parts, is_resume=is_resume)
         if generation or starts_over:
@@ -199,6 +265,7 @@ class Restore:
         if has_files:
             origin = "the earlier run" if is_resume else "the previous attempt"
             context.note(events.hook_message(f"Restored the checkpoint and outputs of {origin}"))
+        return True
 
     def _share_of(
         self, merged: Manifest, ranks: Sequence[Manifest], generation: Generation

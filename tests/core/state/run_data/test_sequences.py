@@ -16,6 +16,7 @@ import pytest
 from msgspec.structs import replace
 
 from orch.core.run_data import manifest as manifests
+from orch.core.run_data import restore_plan
 from orch.core.run_data.data_trees import tree_entries
 from orch.core.run_data.manifest import Manifest
 from orch.core.state.run_data import named_data, stored
@@ -58,6 +59,8 @@ class Run:
     resumes: str = ""
     """The run whose files this run has yet to get."""
     files: set = field(default_factory=set)
+    first_files: frozenset = frozenset()
+    """What the run has got from the resumed run."""
     has_checkpoint: bool = False
     earlier_inputs: tuple = ()
     """Latest run first."""
@@ -103,6 +106,7 @@ class Model:
 
     def continue_from(self, run, earlier):
         run.resumes, run.files, run.has_checkpoint = "", set(earlier.files), earlier.has_checkpoint
+        run.first_files = frozenset(earlier.files)
         run.earlier_inputs = (earlier.pin, *earlier.earlier_inputs)
 
 
@@ -194,10 +198,13 @@ class Sequence:
             self.send(job_id, run := self.model.runs[job_id])
             self.seen["moved name"] += self.model.resolve(run) != run.pin
 
-    def best_generation(self, job_id):
+    def inherited(self, job_id):
         owner = stored.owner_of(self.log.state, ("default", job_id))
-        inherited = next(iter(stored.generations(self.log.state, owner, "resume")), ())
-        return next(iter(by_preference(stored.generations(self.log.state, owner), inherited)), ())
+        return next(iter(stored.generations(self.log.state, owner, "resume")), ())
+
+    def best_generation(self, job_id):
+        own = stored.generations(self.log.state, stored.owner_of(self.log.state, ("default", job_id)))
+        return next(iter(by_preference(own, self.inherited(job_id))), ())
 
     def may_start(self, run):
         return not run.is_finished and (not run.after or self.model.runs[run.after].status == "complete")
@@ -211,6 +218,9 @@ class Sequence:
             self.log.start(job_id)
             run.status = "running"
         disk = self.run_program(job_id, run)
+        if not run.has_checkpoint:
+            self.seen["start over"] += run.files != run.first_files
+            run.files = set(run.first_files)
         run.files.add(f"part-{self.count}")
         files = {*run.files, *["uploaded"] * run.has_upload}
         run.has_checkpoint |= run.saves
@@ -222,9 +232,12 @@ class Sequence:
             self.finish(job_id, ending, disk, Version(files, {run.pin, *run.earlier_inputs}))
 
     def run_program(self, job_id, run):
+        generation = manifests.merge(decoded(self.best_generation(job_id)) or [Manifest()])
+        if not restore_plan.has_checkpoint(generation):
+            self.disks.pop(job_id, None)
+            generation = manifests.merge(decoded(self.inherited(job_id)) or [Manifest()])
         if job_id not in self.disks:
             uploads = [file_entry(b"local/out/uploaded")] * run.has_upload
-            generation = manifests.merge(decoded(self.best_generation(job_id)) or [Manifest()])
             self.disks[job_id] = Disk(Manifest(entries=tuple(uploads)), generation)
         disk = self.disks[job_id]
         disk.write(b"local/out/part-%d" % self.count)
@@ -304,8 +317,8 @@ def play(seeds):
 
 
 def test_versions_and_pins_agree_with_the_model():
-    steps = {"retry", "move", "resume", "resume after", "kept pin", "overtaken", "moved name", "purge", "restore"}
-    assert play(range(100)).keys() >= steps
+    attempts = {"retry", "move", "start over", "resume", "resume after"}
+    assert play(range(100)).keys() >= {*attempts, "kept pin", "overtaken", "moved name", "purge", "restore"}
 
 
 if __name__ == "__main__":
