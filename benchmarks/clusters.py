@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 import psutil
 
@@ -25,8 +25,6 @@ from tests.support.ports import free_port
 from tests.support.ray_cluster import RayCluster
 from tests.support.wait import wait_until
 
-T = TypeVar("T")
-
 ORCH: Final = str(Path(sys.executable).with_name("orch"))
 POOL: Final = "fake"
 """The node pool of `add_fake_nodes`."""
@@ -36,7 +34,7 @@ CLIENTS: Final = 16
 """Concurrent submitters in a burst."""
 
 
-def poll(condition: Callable[[], T], what: str, interval: float = 0.05, timeout: float = TIMEOUT) -> T | None:
+def poll[T](condition: Callable[[], T], what: str, interval: float = 0.05, timeout: float = TIMEOUT) -> T | None:
     """Wait until `condition` returns a truthy value. An error of the API counts as "not yet"."""
 
     def attempt() -> T | None:

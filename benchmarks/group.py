@@ -57,7 +57,7 @@ def is_serving(group: Group, place: int) -> bool:
     try:
         is_server = "OrchServer" in psutil.Process(group.pid(place)).cmdline()[0]
         return is_server and bool(group.clients[place - 1].get("/v1/namespace/default").data)
-    except (OrchError, psutil.Error, IndexError):
+    except OrchError, psutil.Error, IndexError:
         return False
 
 

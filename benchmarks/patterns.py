@@ -45,7 +45,7 @@ def patterns(path: Path) -> Iterator[tuple[int, re.Pattern[Any], str]]:
         flags = [one for one in (*call.args[1:], *(k.value for k in call.keywords)) if ast.unparse(one)[:3] == "re."]
         try:
             pattern = re.compile(*(eval(ast.unparse(one), names) for one in (call.args[0], *flags[:1])))
-        except (NameError, TypeError, re.error):
+        except NameError, TypeError, re.error:
             continue
         if method == "compile":
             name = next((name for name, value in names.items() if value is pattern), "")

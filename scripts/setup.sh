@@ -7,7 +7,7 @@
 #   scripts/setup.sh --lane NAME  that, and what one lane of the extended tests needs
 #   scripts/setup.sh --extended   that, for all lanes
 #
-# Needs bash and Python 3.11 to 3.14. The last three also need apt, and root or sudo if a system package is missing.
+# Needs bash and Python 3.14. The last three also need apt, and root or sudo if a system package is missing.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -19,15 +19,10 @@ as_root() {
 }
 
 find_python() {
-    local candidate
-    for candidate in python3 python3.14 python3.13 python3.12 python3.11; do
-        if command -v "$candidate" >/dev/null &&
-            "$candidate" -c 'import sys; sys.exit(not (3, 11) <= sys.version_info[:2] <= (3, 14))'; then
-            command -v "$candidate"
-            return
-        fi
-    done
-    fail "orch needs Python 3.11 to 3.14; found $(python3 --version 2>&1 || echo none). Install python3.12."
+    local version
+    version=$(cat .python-version)
+    "python$version" -c 'import sys; print(sys.executable)' 2>/dev/null ||
+        fail "orch needs Python $version, the newest for which Ray is built. Install it, as with \`uv python install $version\`."
 }
 
 missing_packages() {

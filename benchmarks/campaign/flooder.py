@@ -29,7 +29,7 @@ async def main(url: str, namespace: str, ca_file: str = "") -> None:
                 async with session.request(method, target, json=body) as response:
                     await response.read()
                     statuses[response.status] += 1
-            except (aiohttp.ClientError, TimeoutError):
+            except aiohttp.ClientError, TimeoutError:
                 statuses[0] += 1
                 await asyncio.sleep(1)
 

@@ -20,7 +20,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from http.client import HTTPException
 from pathlib import Path
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 from urllib.error import HTTPError
 
 import psutil
@@ -95,10 +95,8 @@ while :; do orch agent -config agent.hcl || :; sleep 2; done
 """
 """Restarts the agent as the systemd unit does."""
 
-T = TypeVar("T")
 
-
-def until(condition: Callable[[], T], seconds: float) -> T:
+def until[T](condition: Callable[[], T], seconds: float) -> T:
     """The first truthy result of `condition`, or its last result when the time is up."""
     deadline = time.monotonic() + seconds
     while not (result := condition()) and time.monotonic() < deadline:

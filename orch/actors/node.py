@@ -247,7 +247,7 @@ class NodeAgent:
             except Conflict as error:
                 log.error("this agent is stopping: %s", error)
                 return
-            except (NoActor, SystemFailure):  # the next leader has the registration too
+            except NoActor, SystemFailure:  # the next leader has the registration too
                 await self._poller.back_off()
             except NotFound:
                 is_registered = False

@@ -154,7 +154,7 @@ class Scheduler:
                 if work.changes is None or not self._view.index:
                     await self._load_view()
                 await self._execute(work.bundles)
-            except (SystemFailure, NotHeld, NoActor):
+            except SystemFailure, NotHeld, NoActor:
                 await asyncio.sleep(0.2)  # there is no leader, the leader changed, or a server was removed
             except Exception:
                 log.exception("a scheduler failed; restarting it with an empty view")

@@ -39,7 +39,7 @@ def _for_token(call: Call, missing: str) -> str:
         return f"No ACL token was sent. {suggestion}"
     try:
         token = call.send(api.get_acl_token_self())
-    except (Forbidden, NotFound):
+    except Forbidden, NotFound:
         if call.settings.context and not (call.text("token") or call.variable("TOKEN")):
             return f'The token of the context "{call.settings.context}" was revoked: ask for a new invitation.'
         return f"The ACL token is unknown or has expired. {suggestion}"

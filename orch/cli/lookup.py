@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import pairwise
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from orch.cli.advice import for_missing_job
 from orch.cli.command import Call
@@ -17,15 +17,12 @@ from orch.model.errors import NotFound, OrchError
 from orch.sdk.client import api
 from orch.sdk.client.request import Request
 
-T = TypeVar("T")
-Named = TypeVar("Named", bound="responses.Namespace | responses.NodePool | responses.QuotaSpec")
-
 ID_LENGTH = 36
 SHORT_ID = "Type two or more characters of the ID."
 HEX = frozenset("0123456789abcdefABCDEF-")
 
 
-def only(
+def only[T](
     found: Sequence[T], missing: str, plural: str, listing: Callable[[], str], exact: Sequence[T] = (), key: str = "ID"
 ) -> T:
     """The only object that a prefix has found, or else the only `exact` match.
@@ -39,7 +36,9 @@ def only(
     return (exact or found)[0]
 
 
-def find_named(call: Call, found: Sequence[Named], noun: str) -> Named:
+def find_named[Named: "responses.Namespace | responses.NodePool | responses.QuotaSpec"](
+    call: Call, found: Sequence[Named], noun: str
+) -> Named:
     """The namespace, node pool or quota that the first argument names, of those that have this prefix."""
     missing = f'No {noun} starts with "{call.args[0]}": see `{call.program} {noun} list`'
     exact = [one for one in found if one["Name"] == call.args[0]]
@@ -219,7 +218,7 @@ def find_deployment(call: Call, prefix: str) -> responses.Deployment:
     return only(found, missing, "deployments", lambda: deployment_list(found))
 
 
-def read_or_none(call: Call, request: Request[T]) -> T | None:
+def read_or_none[T](call: Call, request: Request[T]) -> T | None:
     """As `Call.read`; None if the object does not exist."""
     try:
         return call.read(request)

@@ -42,7 +42,7 @@ async def stream_response(
         await response.prepare(request)
         async for part in body:
             await response.write(part)
-    except (OSError, aiohttp.ClientError):
+    except OSError, aiohttp.ClientError:
         if request.transport is not None:
             request.transport.abort()  # a cut download must not look complete
     return response

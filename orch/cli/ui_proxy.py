@@ -82,7 +82,7 @@ class Proxy:
     def _has_key(self, message: str | bytes, field: str) -> bool:
         try:
             return self._is_key(json.loads(message)[field])
-        except (ValueError, LookupError, TypeError, RecursionError):
+        except ValueError, LookupError, TypeError, RecursionError:
             return False
 
     def _url(self, target: str) -> URL:
@@ -118,7 +118,7 @@ class Proxy:
         await browser.prepare(request)
         try:
             first = await asyncio.wait_for(browser.receive_str(), KEY_SECONDS)
-        except (TimeoutError, TypeError):
+        except TimeoutError, TypeError:
             first = ""
         if not self._has_key(first, "auth_token"):
             await browser.close(code=aiohttp.WSCloseCode.POLICY_VIOLATION, message=WRONG_KEY.encode())

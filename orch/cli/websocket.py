@@ -67,7 +67,7 @@ class WebSocket:
             try:
                 wait_readable(self._connection.sock)
                 frame_type, data = self._socket.recv_data()
-            except (OSError, websocket.WebSocketException):
+            except OSError, websocket.WebSocketException:
                 if self._has_hung_up:
                     return
                 raise SystemFailure("the connection to the server was lost, which ends the command") from None

@@ -47,7 +47,7 @@ def known_address() -> str:
     temp = {"linux": os.environ.get("TMPDIR") or "/tmp", "darwin": "/tmp"}.get(sys.platform) or tempfile.gettempdir()
     try:
         return Path(os.environ.get("RAY_TMPDIR") or temp, "ray", "ray_current_cluster").read_text("utf-8").strip()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ""
 
 

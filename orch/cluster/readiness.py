@@ -34,7 +34,7 @@ def ping(name: str) -> Status:
 
     try:
         return call_actor(name, PING, None)
-    except (ray.exceptions.GetTimeoutError, ray.exceptions.ActorUnavailableError):
+    except ray.exceptions.GetTimeoutError, ray.exceptions.ActorUnavailableError:
         return {}
     except (ray.exceptions.RayError, OrchError, ValueError) as error:
         return {"trouble": last_line(error)}

@@ -152,7 +152,7 @@ def _ask_leader(method: Method[Q, R], request: Q) -> R | None:
         if name.startswith("server-"):
             try:
                 return call_actor(name, method, request)
-            except (OrchError, ValueError, ray.exceptions.RayError):
+            except OrchError, ValueError, ray.exceptions.RayError:
                 continue
     return None
 

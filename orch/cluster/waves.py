@@ -5,10 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from typing import Final, TypeVar, final
-
-Item = TypeVar("Item")
-Result = TypeVar("Result")
+from typing import Final, final
 
 WAVE_SIZE: Final = 64
 RESTARTING_SHARE: Final = 0.1
@@ -16,7 +13,7 @@ RESTARTING_SHARE: Final = 0.1
 REPORT_SECONDS: Final = 5.0
 
 
-def concurrently(action: Callable[[Item], Result], items: Sequence[Item]) -> list[Result]:
+def concurrently[Item, Result](action: Callable[[Item], Result], items: Sequence[Item]) -> list[Result]:
     """The results in order, from at most `WAVE_SIZE` threads. Raises: the error of the first item that fails."""
     if len(items) <= 1:
         return [action(item) for item in items]
@@ -24,7 +21,7 @@ def concurrently(action: Callable[[Item], Result], items: Sequence[Item]) -> lis
         return list(threads.map(action, items))
 
 
-def in_waves(action: Callable[[Item], object], items: Sequence[Item], progress: Callable[[int], None]) -> None:
+def in_waves[Item](action: Callable[[Item], object], items: Sequence[Item], progress: Callable[[int], None]) -> None:
     """Apply an action to all items. While that takes long, `progress` gets the number of finished items."""
     report = Throttle(progress)
     concurrently(action, items[:1])  # alone, because the first use of an actor class exports the class to Ray's head
@@ -33,7 +30,7 @@ def in_waves(action: Callable[[Item], object], items: Sequence[Item], progress: 
         concurrently(action, items[start : start + WAVE_SIZE])
 
 
-def restart_waves(items: Sequence[Item]) -> Iterator[Sequence[Item]]:
+def restart_waves[Item](items: Sequence[Item]) -> Iterator[Sequence[Item]]:
     """One item first, which tries the new settings, and then waves that double in size up to the limits."""
     largest = max(min(int(len(items) * RESTARTING_SHARE), WAVE_SIZE), 1)
     start = 0

@@ -7,7 +7,7 @@ import logging
 import time
 import types
 from collections.abc import Callable, Coroutine, Generator, Iterable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from orch.common.protocols.messages import Ask
 from orch.common.telemetry import Telemetry
@@ -16,8 +16,6 @@ from orch.model.command_base import Command
 from orch.model.encoding.codec import unpack
 from orch.model.record import Record
 from orch.model.values import DEFAULT_NAMESPACE
-
-T = TypeVar("T")
 
 log: Final = logging.getLogger("orch.api")
 
@@ -30,7 +28,7 @@ LOOP_LAG: Final = "nomad.orch.loop_lag"
 
 
 @types.coroutine
-def metered(work: Coroutine[Any, Any, T], on_step: Callable[[float], None]) -> Generator[Any, None, T]:
+def metered[T](work: Coroutine[Any, Any, T], on_step: Callable[[float], None]) -> Generator[Any, None, T]:
     """Run a coroutine, and report the CPU seconds that it takes each time that it has the loop."""
     thrown: BaseException | None = None
     while True:

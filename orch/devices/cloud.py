@@ -121,7 +121,7 @@ class Cloud:
             return {name: value for name, value in CLOUDS[cloud](self._urls[cloud]).items() if value}
         except (OSError, http.client.HTTPException) as error:
             return {} if _is_final(error) else f"{self._urls[cloud]}: {error}"
-        except (ValueError, LookupError, TypeError, AttributeError):  # a service responded, but not this cloud's
+        except ValueError, LookupError, TypeError, AttributeError:  # a service responded, but not this cloud's
             return {}
 
 
@@ -215,7 +215,7 @@ def _at(tree: Any, path: str) -> str:
     for part in path.split("/"):
         try:
             tree = tree[int(part)] if isinstance(tree, list) else tree[part]
-        except (LookupError, TypeError):
+        except LookupError, TypeError:
             return ""
     return str(tree)
 

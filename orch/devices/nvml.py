@@ -62,7 +62,7 @@ def mig_instances(handle: Any) -> list[Any] | None:
     try:
         if nvml.nvmlDeviceGetMigMode(handle)[0] != nvml.NVML_DEVICE_MIG_ENABLE:
             return None
-    except (nvml.NVMLError_NotSupported, nvml.NVMLError_FunctionNotFound):
+    except nvml.NVMLError_NotSupported, nvml.NVMLError_FunctionNotFound:
         return None
     found = []
     for slot in range(nvml.nvmlDeviceGetMaxMigDeviceCount(handle)):

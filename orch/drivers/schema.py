@@ -169,7 +169,7 @@ def _check_value(name: str, value: Any, field: Field, is_file: bool) -> Iterator
 def _is_number(value: Any) -> bool:
     try:
         return _is_scalar(value) and not isinstance(value, bool) and math.isfinite(float(value))
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return False
 
 
@@ -219,7 +219,7 @@ def typed(task: TaskConfig, fields: Mapping[str, Field]) -> TaskConfig:
     return replace(task, config=convert(task.config, fields))
 
 
-def config_of(task: TaskConfig, kind: type[T]) -> T:
+def config_of[T](task: TaskConfig, kind: type[T]) -> T:
     """The configuration of a task that `typed` has converted with the fields of `kind`."""
     return cast(T, task.config)
 

@@ -19,7 +19,6 @@ from orch.model.values import NIL, NIL_MAP, FrozenMap, freeze, json_name
 
 T = TypeVar("T")
 V = TypeVar("V")
-D = TypeVar("D", bound="Document")
 
 MAX_SHARED: Final = 256
 """How many recent values of each type of flat block are shared between documents."""
@@ -74,7 +73,7 @@ _set_values, _set_given, _set_extra, _set_private = (
 )
 
 
-def _made(kind: type[D], values: dict[str, Any], given: set[str]) -> D:
+def _made[D: "Document"](kind: type[D], values: dict[str, Any], given: set[str]) -> D:
     """A document with these fields. Defaults are frozen and shared, since pydantic would copy hundreds for one job."""
     made = object.__new__(kind)
     _set_values(made, values)
@@ -194,7 +193,7 @@ def _decoder(kind: type[Document]) -> Convert:
     def decode_flat(values: Mapping[str, Any]) -> Document:
         try:
             return shared(**values)
-        except (TypeError, OverflowError):  # an unknown key holds a list or a map, or the block is long
+        except TypeError, OverflowError:  # an unknown key holds a list or a map, or the block is long
             return decode(values)
 
     return decode_flat
@@ -247,7 +246,7 @@ def _short_encoder(kind: type[Document], without: str = "") -> Callable[[Documen
 
     def encode(document: Document) -> dict[str, Any]:
         values, shown = document.__dict__, {}
-        differing = compress(fields, map(is_not, values_of(values), defaults))
+        differing = compress(fields, map(is_not, values_of(values), defaults, strict=False))
         for attribute, name, default, write, is_omitted in differing:
             value = values[attribute]
             if default is not None and value == default:
@@ -271,7 +270,7 @@ def _short_encoder(kind: type[Document], without: str = "") -> Callable[[Documen
         """Most jobs have the same policies."""
         try:
             return shared(*values_of(document.__dict__)).copy()
-        except (TypeError, OverflowError):  # a value is a list or a map, or the block is long
+        except TypeError, OverflowError:  # a value is a list or a map, or the block is long
             return encode(document)
 
     return encode_flat

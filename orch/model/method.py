@@ -9,7 +9,7 @@ from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, replace
 from functools import cache, cached_property
 from types import ModuleType
-from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple, NewType, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, NewType, TypeVar
 
 from msgspec import msgpack
 
@@ -42,7 +42,7 @@ def _decoder(kind: object) -> Callable[[bytes], Any]:
 
 
 @dataclass(frozen=True)
-class Method(Generic[Q, R]):
+class Method[Q, R]:
     """Requests and responses travel as MessagePack. The request type None stands for an empty payload."""
 
     name: str

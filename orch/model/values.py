@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, Final, Generic, NoReturn, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NoReturn, Protocol
 
 if TYPE_CHECKING:
     from pydantic import GetCoreSchemaHandler
     from pydantic_core.core_schema import CoreSchema
 
-K = TypeVar("K")
-V = TypeVar("V")
 Json = Mapping[str, Any]
 """A JSON object that is only read."""
 
@@ -57,7 +55,7 @@ _IRREGULAR: Final = {
 }
 
 
-class FrozenMap(dict[K, V], Generic[K, V]):
+class FrozenMap[K, V](dict[K, V]):
     """An immutable dict, equal to any dict with the same items."""
 
     __slots__ = ()

@@ -6,15 +6,13 @@ from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, ClassVar, Generic, Literal, TypeVar
+from typing import Any, ClassVar, Literal
 
 from orch.plugin.base import Attribute, DeviceFile, Mount, Plugin, PluginError
 
-Config = TypeVar("Config")
-
 
 @dataclass(frozen=True, kw_only=True)
-class Task(Generic[Config]):
+class Task[Config]:
     """A task to run. All values are interpolated, and all paths are the host's."""
 
     id: str
@@ -104,7 +102,7 @@ class RunningTask(ABC):
         return
 
 
-class TaskDriver(Plugin, ABC, Generic[Config]):
+class TaskDriver[Config](Plugin, ABC):
     """Starts and recovers tasks. Methods may run in several threads at once."""
 
     config_type: ClassVar[type]

@@ -15,7 +15,7 @@ import traceback
 from collections.abc import Iterator, Mapping
 from concurrent import futures
 from pathlib import Path
-from typing import Any, Final, Generic, TypeVar, final
+from typing import Any, Final, final
 
 import grpc  # type: ignore[import-untyped]  # it has no types
 
@@ -31,13 +31,12 @@ from orch.plugin.driver_service import DriverService
 from orch.plugin.drivers import TaskDriver
 from orch.plugin.values import config_spec, read_config
 
-P = TypeVar("P", bound=Plugin)
 MAX_CALLS: Final = 4096
 """Each running task keeps up to two calls open, and each open call has a thread."""
 
 
 @final
-class _BaseService(Generic[P]):
+class _BaseService[P: Plugin]:
     """Describes the plugin, and makes an instance from each configuration that the node sends."""
 
     def __init__(self, kind: type[P], type_code: int) -> None:

@@ -5,13 +5,12 @@ from __future__ import annotations
 import dataclasses
 import time
 from types import NoneType, UnionType
-from typing import Any, Final, TypeVar, Union, get_args, get_origin, get_type_hints
+from typing import Any, Final, Union, get_args, get_origin, get_type_hints
 
 import msgspec
 
 from orch.plugin.base import Attribute, PluginError, Quantity
 
-T = TypeVar("T")
 SECOND: Final = 1_000_000_000
 _HCL_TYPES: Final[dict[object, str]] = {
     str: "string", int: "number", float: "number", bool: "bool",
@@ -43,7 +42,7 @@ def config_spec(kind: type) -> dict[str, Any]:
     return {"object": {"attributes": specs}}
 
 
-def read_config(kind: type[T], packed: bytes) -> T:
+def read_config[T](kind: type[T], packed: bytes) -> T:
     """An instance from a block that the node has encoded, where an absent key is null. Raises: PluginError."""
     given = (msgspec.msgpack.decode(packed) if packed else None) or {}
     hints, values = get_type_hints(kind), {}

@@ -53,5 +53,5 @@ class ProgressBar:
 def _columns() -> int:
     try:
         return os.get_terminal_size(sys.stderr.fileno()).columns or DEFAULT_COLUMNS
-    except (AttributeError, OSError, ValueError):  # a notebook, or stderr is absent or closed
+    except AttributeError, OSError, ValueError:  # a notebook, or stderr is absent or closed
         return DEFAULT_COLUMNS

@@ -31,7 +31,12 @@ async def request_of(message: Ask) -> Operation[Any]:
     kind = operation_type(message.operation)
     if len(message.arguments) < MANY_BYTES:
         return unpack(message.arguments, kind)
-    return await asyncio.to_thread(lambda: msgspec.convert(unpack_in_pieces(message.arguments), kind))
+    return await asyncio.to_thread(_decode_in_pieces, message.arguments, kind)
+
+
+def _decode_in_pieces(arguments: bytes, kind: type[Operation[Any]]) -> Operation[Any]:
+    request: Operation[Any] = msgspec.convert(unpack_in_pieces(arguments), kind)
+    return request
 
 
 async def with_checked_job(request: Operation[Any], state: Snapshot, context: Context, validated: bytes) -> Context:

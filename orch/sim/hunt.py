@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import nullcontext
 from dataclasses import dataclass
-from typing import Final, Generic, Protocol, TypeVar
+from typing import Final, Protocol
 
 from orch.sim.checkers import Violation
 from orch.sim.planted import Mutant
@@ -23,15 +23,12 @@ class AnyOptions(Protocol):
     def skipped(self) -> frozenset[int]: ...
 
 
-Options = TypeVar("Options", bound=AnyOptions)
-
-
 MOST_FAULTS: Final = 64
 """How many of a run's first faults shrinking tries to skip."""
 
 
 @dataclass(frozen=True, slots=True)
-class Kind(Generic[Options]):
+class Kind[Options: AnyOptions]:
     """One type of simulation: how its runs are generated, executed and minimized."""
 
     name: str
@@ -64,7 +61,7 @@ class Hunt:
     violation: str = ""
 
 
-def hunt(
+def hunt[Options: AnyOptions](
     kind: Kind[Options], seeds: Iterable[int], *, mutant: Mutant | None = None, limit_s: float = float("inf")
 ) -> Hunt:
     """Run `seeds` until one violates an invariant or the CPU budget is spent."""
@@ -79,7 +76,9 @@ def hunt(
     return Hunt(runs, time.process_time() - began)
 
 
-def shrink(kind: Kind[Options], options: Options, rule: str, *, limit_s: float = float("inf")) -> Options:
+def shrink[Options: AnyOptions](
+    kind: Kind[Options], options: Options, rule: str, *, limit_s: float = float("inf")
+) -> Options:
     """The simplest options found that still violate `rule`: a milder network, a shorter run and fewer faults."""
     end = time.process_time() + limit_s
 

@@ -16,11 +16,10 @@ from collections import deque
 from collections.abc import Awaitable, Callable
 from contextvars import Context, ContextVar, copy_context
 from random import Random
-from typing import Any, Final, TypeVar, TypeVarTuple, Unpack, final
+from typing import Any, Final, TypeVarTuple, Unpack, final
 from unittest.mock import patch
 
 Given = TypeVarTuple("Given")
-T = TypeVar("T")
 
 _ASYNCIO_WAIT_FOR: Final = asyncio.wait_for
 
@@ -191,7 +190,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         handle.context.run(handle.function, *handle.args)
 
 
-async def _wait_for(awaitable: Awaitable[T], timeout: float | None) -> T:
+async def _wait_for[T](awaitable: Awaitable[T], timeout: float | None) -> T:
     """Replaces `asyncio.wait_for`, so that a seed gives the same run on every Python version.
 
     Python 3.11 waits in a separate task, which wakes the caller some callbacks later than newer versions do.

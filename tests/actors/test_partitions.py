@@ -52,7 +52,7 @@ async def write(server: Server, job: str) -> None:
     while True:
         try:
             await ask(server, "job.register", {"Job": sleeper(job)})
-        except (NoLeader, Timeout):
+        except NoLeader, Timeout:
             continue
         return
 

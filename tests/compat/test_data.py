@@ -47,7 +47,7 @@ def holds(new, old):
     if isinstance(old, dict):
         return isinstance(new, dict) and all(key in new and holds(new[key], value) for key, value in old.items())
     if isinstance(old, list):
-        return isinstance(new, list) and len(new) == len(old) and all(map(holds, new, old))
+        return isinstance(new, list) and len(new) == len(old) and all(map(holds, new, old, strict=True))
     return new == old
 
 

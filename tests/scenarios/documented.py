@@ -14,7 +14,7 @@ import sys
 from collections.abc import Iterable, Mapping
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 import pytest
 
@@ -34,7 +34,6 @@ from tests.support.scenarios import (
     task,
 )
 
-T = TypeVar("T")
 MARKS: Final = [
     pytest.mark.extended,
     pytest.mark.skipif(os.getuid() != 0 or not shutil.which("runc"), reason="exec needs root and runc"),
@@ -121,7 +120,7 @@ class Rule(NamedTuple):
     type: str = "service"
 
 
-def differs(subject: str, *, orch: T, nomad: T) -> T:
+def differs[T](subject: str, *, orch: T, nomad: T) -> T:
     """The expected value of a deliberate difference, which docs/reference/migration.md lists under `subject`."""
     DIFFERENCES.append(subject)
     return nomad if NOMAD else orch

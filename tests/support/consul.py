@@ -79,7 +79,7 @@ class TestConsul:
         try:
             with urllib.request.urlopen(request, timeout=TIMEOUT) as response:
                 return json.load(response)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return None
 
     def service(self, name: str) -> list[dict[str, Any]]:

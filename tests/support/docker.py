@@ -130,7 +130,7 @@ def _is_responding(address: str, version: str = "auto") -> bool:
     try:
         with contextlib.closing(APIClient(address, version=version, timeout=5)) as client:
             return bool(client.ping())
-    except (DockerException, OSError):
+    except DockerException, OSError:
         return False
 
 

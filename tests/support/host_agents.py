@@ -108,7 +108,7 @@ class Agents:
         try:
             with WEB.open(urllib.request.Request(url, data, method="PUT" if data else "GET"), timeout=3) as response:
                 return json.load(response)
-        except (OSError, HTTPException):
+        except OSError, HTTPException:
             time.sleep(0.2)
             return None
 

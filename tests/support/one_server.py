@@ -42,7 +42,7 @@ class Cluster:
         try:
             with urllib.request.urlopen(request, timeout=TIMEOUT) as response:
                 return json.load(response)
-        except (urllib.error.URLError, OSError):
+        except urllib.error.URLError, OSError:
             return None
 
     def running(self, job: str) -> dict[str, str]:

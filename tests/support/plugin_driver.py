@@ -102,7 +102,7 @@ class Shell:
         process.send_signal(signal.Signals[request.signal])
         try:
             process.wait(request.timeout.seconds + request.timeout.nanos / 1e9)
-        except (subprocess.TimeoutExpired, psutil.TimeoutExpired):
+        except subprocess.TimeoutExpired, psutil.TimeoutExpired:
             process.kill()
         return make("Nothing")
 

@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from orch.model.errors import OrchError
 from orch.node.processes.executor import Supervisors
@@ -22,13 +22,12 @@ from tests.support.ports import free_port
 from tests.support.ray_cluster import BIN, RayCluster
 from tests.support.wait import wait_until
 
-T = TypeVar("T")
 HOLD = """for gpu in $(echo $CUDA_VISIBLE_DEVICES | tr , ' '); do
   exec {file}> LOCKS/$gpu; flock -n $file || touch LOCKS/shared-by-task-$gpu
 done; exec sleep 1000"""
 
 
-def eventually(condition: Callable[[], T], what: str) -> T:
+def eventually[T](condition: Callable[[], T], what: str) -> T:
     """`wait_until` for conditions that are expensive, and that fail while a server restarts."""
 
     def check() -> T | None:

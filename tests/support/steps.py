@@ -2,14 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TypeVar
-
 from orch.core.state.rows.steps import Steps
 
-T = TypeVar("T")
 
-
-def at_once(steps: Steps[T]) -> T:
+def at_once[T](steps: Steps[T]) -> T:
     """Run all steps and return the result."""
     while True:
         try:

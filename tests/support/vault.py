@@ -60,7 +60,7 @@ class RealVault:
     def _answers(self) -> bool:
         try:
             return "sealed" in self.call("GET", "sys/seal-status")
-        except (URLError, OSError):
+        except URLError, OSError:
             return False
 
     def unseal(self) -> None:

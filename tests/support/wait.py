@@ -4,9 +4,6 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from typing import TypeVar
-
-T = TypeVar("T")
 
 TIMEOUT = 120.0
 """Timeout in seconds for steps that should take about one second; generous, so that a busy machine fails no test."""
@@ -15,7 +12,7 @@ max_backoff = 0.0
 _LONGEST_PAUSE = 2.0
 
 
-def wait_until(
+def wait_until[T](
     condition: Callable[[], T], what: str = "the condition", timeout: float = TIMEOUT, interval: float = 0.005
 ) -> T:
     """Poll until `condition` returns a truthy value, and return that value; fail after `timeout` seconds."""

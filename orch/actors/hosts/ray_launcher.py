@@ -7,7 +7,7 @@ import logging
 import re
 import time
 from threading import Lock
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from msgspec.structs import replace
 
@@ -49,8 +49,6 @@ STOP_SECONDS: Final = 120.0
 """How long the tasks of a node may take to stop."""
 POLL_SECONDS: Final = 1.0
 """How often a stopping node is checked for being alive."""
-
-ActorSettings = TypeVar("ActorSettings", ServerSettings, NodeSettings)
 
 
 def server_settings(settings: ClusterSettings, identity: Identity, host: Host) -> ServerSettings:
@@ -108,7 +106,7 @@ def api_address(settings: ClusterSettings, host: Host) -> str:
     return f"[{address.strip('[]')}]:{settings.http_port}" if ":" in address else f"{address}:{settings.http_port}"
 
 
-def differs(running: ActorSettings, wanted: ActorSettings) -> bool:
+def differs[ActorSettings: (ServerSettings, NodeSettings)](running: ActorSettings, wanted: ActorSettings) -> bool:
     """Whether an actor must restart to get the wanted settings. It looks up the ignored fields while it runs."""
     ignored: dict[str, Any] = {"fleet": b""} if isinstance(wanted, ServerSettings) else {"servers": (), "ray_node": ""}
     return replace(running, **ignored) != replace(wanted, **ignored)

@@ -295,7 +295,7 @@ def _peers(name: str) -> tuple[tuple[int, ...], tuple[int, ...]]:
     try:
         listed = json.loads(read_text(name))
         ids = [(int(one["id"]), bool(one.get("non_voter", False))) for one in listed]
-    except (ValueError, TypeError, KeyError, AttributeError):
+    except ValueError, TypeError, KeyError, AttributeError:
         raise Failure(f'{name} must be a list like [{{"id": "2"}}, {{"id": "3", "non_voter": true}}]') from None
     voters = tuple(server for server, is_reader in ids if not is_reader)
     if not voters or len({server for server, _ in ids}) < len(ids):

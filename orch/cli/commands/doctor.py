@@ -180,7 +180,7 @@ def _is_responding(call: Call) -> bool:
     """Whether an orch or Nomad server responds at the address."""
     try:
         return isinstance(json.loads(_request_leader(call)[1]), str)
-    except (OrchError, ValueError):
+    except OrchError, ValueError:
         return False
 
 

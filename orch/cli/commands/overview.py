@@ -273,7 +273,7 @@ def _nodes(loads: Sequence[NodeLoad], stats: Mapping[str, responses.HostStats | 
             cores = used["CPU"] or ()
             cpu = f"{share(sum(core['TotalPercent'] for core in cores), 100 * len(cores)):.0%}"
             memory = f"{1 - share(used['Memory']['Available'], used['Memory']['Total']):.0%}"
-        held_cpu, held_memory, _ = (f"{part:.0%}" for part in map(share, node.held, node.capacity))
+        held_cpu, held_memory, _ = (f"{part:.0%}" for part in map(share, node.held, node.capacity, strict=False))
         gpus = f"{node.held.gpus}/{node.capacity.gpus}" if node.capacity.gpus else "-"
         rows.append((node.name, node.allocations, held_cpu, cpu, held_memory, memory, gpus))
     head = ("Node", "Allocs", "CPU Allocated", "CPU Used", "Mem Allocated", "Mem Used", "GPUs")

@@ -39,7 +39,7 @@ def node_loads(nodes: Iterable[responses.NodeListStub]) -> list[NodeLoad]:
 
 
 def _fullest_first(load: NodeLoad) -> tuple[float, str]:
-    return -max(map(share, load.held, load.capacity)), load.name
+    return -max(map(share, load.held, load.capacity, strict=False)), load.name
 
 
 def with_hidden_allocations(call: Call, loads: list[NodeLoad]) -> list[NodeLoad]:

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Final, TypeVar
+from typing import Final
 
 from orch.cli.command import Call, option
 from orch.cli.display.shapes import shown
 from orch.sdk.client.request import Options, Request
 from orch.task.pasting import shell_command, shell_word
-
-T = TypeVar("T")
 
 FILTER: Final = option("filter", "List only the objects that match this filter expression.", value="expression")
 PAGES: Final = (
@@ -32,7 +30,7 @@ def asked_page(call: Call) -> Options:
     }
 
 
-def read_page(call: Call, request: Request[T]) -> tuple[T, str]:
+def read_page[T](call: Call, request: Request[T]) -> tuple[T, str]:
     """As `Call.read` for a request with `asked_page`; also returns the next page's token."""
     data, meta = request.exchange(call.client)
     return shown(request, data), meta.next_token

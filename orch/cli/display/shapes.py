@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-from typing import Final, TypeVar
+from typing import Final
 
 from orch.sdk.client.request import Request
-
-T = TypeVar("T")
 
 _NEWEST_FIRST: Final = frozenset(("Allocation", "AllocationListStub", "Deployment", "Evaluation", "NodeListStub"))
 
 
-def shown(request: Request[T], data: T) -> T:
+def shown[T](request: Request[T], data: T) -> T:
     """A response with every field of its type. Lists of `_NEWEST_FIRST` are sorted newest first."""
     found = request.complete(data)
     if isinstance(found, list) and request.kind in _NEWEST_FIRST:

@@ -98,7 +98,7 @@ def _of_json(source: bytes, name: str) -> JobFile:
         raise Failure(f"Error: {name} does not contain a job: expected a JSON object")
     try:
         warnings = tuple(_driver_warnings(job, name))
-    except (AttributeError, TypeError):  # the JSON has the wrong shape, which validation reports with its place
+    except AttributeError, TypeError:  # the JSON has the wrong shape, which validation reports with its place
         warnings = ()
     return JobFile(job, {"Source": source.decode(), "Format": "json"}, name, warnings)
 

@@ -57,7 +57,7 @@ def signing_keys(client: Client) -> frozenset[str]:
     """The IDs of a cluster's public keys, which identify the cluster under any address."""
     try:
         return frozenset(key["kid"] for key in client.get("/.well-known/jwks.json").data["keys"])
-    except (OrchError, KeyError, TypeError):  # Nomad before 1.7
+    except OrchError, KeyError, TypeError:  # Nomad before 1.7
         return frozenset()
 
 

@@ -177,7 +177,7 @@ def _quota(team: Team, present: Present) -> Document:
 
 def _namespace(team: Team, present: Present) -> tuple[Document, list[str]]:
     """The namespace, and the guards that it lacked. A value that the operator has set is no missing guard."""
-    namespace = dict(present.namespace or {"Name": team.name, "Description": f"Team {team.name}"})
+    namespace: dict[str, Any] = dict(present.namespace or {"Name": team.name, "Description": f"Team {team.name}"})
     policy, guards = dict(namespace.get("Policy") or {}), []
     if not namespace.get("Quota"):
         namespace["Quota"] = team.name

@@ -25,7 +25,7 @@ def check_data_dir(settings: AgentSettings) -> None:
     try:
         pointer = _pointer(settings)
         previous = Path(os.fsdecode(pointer.read_bytes())) if pointer else settings.data_dir
-    except (OSError, RuntimeError):  # RuntimeError: the user has no home directory
+    except OSError, RuntimeError:  # RuntimeError: the user has no home directory
         return
     if stored_names(previous) and not stored_names(settings.data_dir):
         raise UserError(

@@ -14,6 +14,6 @@ def agent_environment(data_dir: str) -> dict[str, str]:
     """The variables that join the Ray of the agent with this data directory; empty if no agent runs Ray."""
     try:
         words = shlex.split((Path(data_dir) / ENVIRONMENT_FILE).read_text())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return {}
     return dict(word.split("=", 1) for word in words if "=" in word)

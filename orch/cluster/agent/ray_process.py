@@ -270,7 +270,7 @@ async def kill_own_ray(ray_dir: Path) -> None:
 async def _kill_session(session_file: Path) -> None:
     try:
         session, ray_dir = int(session_file.read_text()), session_file.parent
-    except (FileNotFoundError, ValueError):
+    except FileNotFoundError, ValueError:
         session_file.unlink(missing_ok=True)
         return
     deadline = time.monotonic() + KILL_SECONDS

@@ -75,7 +75,7 @@ class LogForwarder:
                 is_proc_alive_fn=psutil.pid_exists,
             )
             steps = monitor.update_log_filenames, monitor.open_closed_files, monitor.check_log_files_and_publish_updates
-        except (SystemFailure, AttributeError, TypeError):
+        except SystemFailure, AttributeError, TypeError:
             return False
         self._directory = node.get_logs_dir_path()
         self._thread = threading.Thread(target=self._run, args=steps, name="ray-logs", daemon=True)
@@ -167,7 +167,7 @@ def _env_agent_on_demand(word: str, node: Any, ports: ExitStack) -> str:
         reserved.bind((node.node_ip_address, 0))
         host, port = reserved.getsockname()
         raylet.persist_port(node.get_session_dir_path(), node.node_id, raylet.RUNTIME_ENV_AGENT_PORT_NAME, port)
-    except (AttributeError, TypeError, OSError):
+    except AttributeError, TypeError, OSError:
         return word
     waiter = subprocess.list2cmdline([sys.executable, "-I", "-S", str(ON_DEMAND), host, str(port)])
     agent = word.removeprefix(ENV_AGENT_FLAG).replace(ANY_PORT, f"{ANY_PORT.removesuffix('0')}{port}")
@@ -180,7 +180,7 @@ def _report_no_agent_ports(node: Any) -> bool:
     try:
         for name in ("METRICS_AGENT_PORT_NAME", "METRICS_EXPORT_PORT_NAME", "DASHBOARD_AGENT_LISTEN_PORT_NAME"):
             raylet.persist_port(node.get_session_dir_path(), node.node_id, getattr(raylet, name), NO_PORT)
-    except (AttributeError, TypeError):
+    except AttributeError, TypeError:
         return False
     return True
 

@@ -140,7 +140,7 @@ async def ask(
         raise SystemFailure(f"cannot reach the issuer: {address}: {error}") from error
     try:
         found = msgspec.json.decode(data)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         found = None
     if response.status >= 400:
         said = found if isinstance(found, dict) else {}

@@ -49,7 +49,7 @@ def node_record(node_id: str = "") -> Mapping[str, Any]:
     selector: dict[str, Any] = {"node_id": bytes.fromhex(node_id)} if node_id else {"is_head_node": True}
     try:
         records: Iterable[Mapping[str, Any]] = ray_internals.live_nodes(ray_internals.head_client(), **selector)
-    except (SystemFailure, TypeError, ValueError):  # this Ray's private API has no such selector
+    except SystemFailure, TypeError, ValueError:  # this Ray's private API has no such selector
         records = alive_nodes().values()
     for record in records:
         if record["NodeID"] == node_id or (not node_id and HEAD in record["Resources"]):

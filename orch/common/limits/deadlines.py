@@ -18,12 +18,10 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, Final, TypeVar, final
+from typing import Any, Final, final
 
 from orch.common.limits.prepare_lock import give_way
 from orch.common.limits.threads import release_seat
-
-T = TypeVar("T")
 
 DEADLINE: Final = 5.0
 TICK: Final = 0.1
@@ -90,7 +88,7 @@ def _waits_for_cpu(thread: threading.Thread) -> bool:
     return status.rpartition(b") ")[2].startswith(b"R")
 
 
-def within_deadline(
+def within_deadline[T](
     path: str | Path, work: Callable[[], T], *, seconds: float = 0.0, progress: Callable[[], object] = lambda: None
 ) -> T:
     """Do `work`, which touches `path`. The deadline starts again whenever the value of `progress` changes.

@@ -10,15 +10,13 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Hashable
-from typing import Generic, TypeVar, final
+from typing import final
 
 from orch.model.tenants.shares import OverShare, Owner, Pool, gives_way, why
 
-K = TypeVar("K", bound=Hashable)
-
 
 @final
-class Slots(Generic[K]):
+class Slots[K: Hashable]:
     """A pool of slots, each held under a key by an owner. Thread-safe.
 
     `evict` closes what has lost its slot, and passes the reason on.

@@ -4,12 +4,9 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Hashable
-from typing import Generic, TypeVar
-
-K = TypeVar("K", bound=Hashable)
 
 
-class Budget(Generic[K]):
+class Budget[K: Hashable]:
     """The caller ends each period."""
 
     def __init__(self) -> None:

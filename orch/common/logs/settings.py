@@ -39,7 +39,7 @@ def read_settings(data_dir: Path) -> LogSettings:
         settings = msgspec.json.decode(settings_path(data_dir).read_bytes(), type=LogSettings)
         for option in log.OPTIONS.values():
             option.given(settings.options)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return LogSettings()
     return settings
 

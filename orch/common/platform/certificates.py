@@ -93,7 +93,7 @@ def new_client(ca: KeyPair, region: str, days: int) -> KeyPair:
 def _private_key(text: str) -> CertificateIssuerPrivateKeyTypes:
     try:
         return cast("CertificateIssuerPrivateKeyTypes", serialization.load_pem_private_key(text.encode(), None))
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         raise BadRequest("the key is not an unencrypted PEM key") from None
 
 

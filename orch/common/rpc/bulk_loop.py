@@ -7,11 +7,9 @@ import threading
 from collections.abc import Coroutine
 from concurrent.futures import Future
 from functools import cache
-from typing import Any, TypeVar
+from typing import Any
 
 from orch.common.platform.event_loop import new_loop
-
-T = TypeVar("T")
 
 
 @cache
@@ -22,7 +20,7 @@ def bulk_loop() -> asyncio.AbstractEventLoop:
     return loop
 
 
-async def run_on(loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T]) -> T:
+async def run_on[T](loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T]) -> T:
     """Await work that runs on any loop. As with a plain `await`, a cancellation waits until the work has ended."""
     if loop is asyncio.get_running_loop():
         return await work

@@ -7,11 +7,9 @@ import threading
 import time
 from collections.abc import Callable
 from math import inf
-from typing import Final, Generic, TypeVar, final
+from typing import Final, final
 
 from orch.model.errors import SystemFailure
-
-T = TypeVar("T")
 
 log: Final = logging.getLogger("orch.actors")
 
@@ -22,7 +20,7 @@ NO_RESPONSE: Final = "Ray's head does not respond: run `orch doctor`"
 
 
 @final
-class HeadQuery(Generic[T]):
+class HeadQuery[T]:
     """A cached query of Ray's head. A query blocks while the head is unreachable, so only one thread runs it."""
 
     def __init__(self, query: Callable[[], T]) -> None:

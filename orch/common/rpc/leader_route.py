@@ -50,7 +50,7 @@ class LeaderRoute:
                     self._open.discard(scope)
         except TimeoutError:
             raise Timeout(f"server {leader} lost leadership before it responded; the outcome is unknown") from None
-        except (SystemFailure, NotFound):
+        except SystemFailure, NotFound:
             if leader == self.leader:
                 self._detour_until = clock() + DETOUR_SECONDS
             raise

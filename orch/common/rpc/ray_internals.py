@@ -105,7 +105,7 @@ def find(name: Private) -> Any:
     """The object with this name; None if the installed Ray lacks the name."""
     try:
         return pkgutil.resolve_name(name.value)
-    except (ImportError, AttributeError):
+    except ImportError, AttributeError:
         return None
 
 

@@ -144,7 +144,7 @@ class Servers:
                 await asyncio.sleep(self._resume_at - loop.time())
             try:
                 return await self.call(method, request, timeout=allowed)
-            except (NoLeader, Timeout):
+            except NoLeader, Timeout:
                 if loop.time() + pause > deadline:
                     raise
             except NoActor:

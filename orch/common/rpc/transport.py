@@ -341,7 +341,7 @@ class RayPeers:
                 handle = self._handles.get(target) or await self._found(target, HEAD_SECONDS)
                 lookup = asyncio.get_running_loop().run_in_executor(self._head, ray_internals.address_of, handle)
                 _, connection = await asyncio.open_connection(*await lookup)
-        except (OSError, OrchError):
+        except OSError, OrchError:
             return False
         connection.close()
         return True

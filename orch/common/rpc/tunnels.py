@@ -301,7 +301,7 @@ class TunnelListeners:
             source.tell(reason)
             if not tunnel_id:  # the status promises that nothing was executed
                 writer.write(_rejection(reason))
-        except (OrchError, ConnectionError):
+        except OrchError, ConnectionError:
             return  # the task sees its connection close
         finally:
             self._slots.release(task)

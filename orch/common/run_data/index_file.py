@@ -134,7 +134,7 @@ class IndexFile:
         wanted = set(digests)
         with self._transaction() as database:
             entries = _parsed(database.execute(_FIND, _prefixes(wanted, PREFIX)).fetchone()[0])
-            _require(all(map(index_objects.is_intact, entries.keys(), entries.values())))
+            _require(all(map(index_objects.is_intact, entries.keys(), entries.values(), strict=True)))
             if is_careful:
                 _require(not database.execute(_COUNT_BAD_SHARDS, _prefixes(wanted, SHARD)).fetchone()[0])
             return {address: entry for address, entry in entries.items() if entry[:DIGEST_BYTES] in wanted}, self.ids

@@ -130,7 +130,7 @@ class Salvage:
         return bool(self.losses) and any(digest in self.losses for digest in split_digests(entry.chunks))
 
 
-def unpack(source: Source, entries: Iterable[Entry]) -> Generator[tuple[Entry, Iterable[memoryview]], None, None]:
+def unpack(source: Source, entries: Iterable[Entry]) -> Generator[tuple[Entry, Iterable[memoryview]]]:
     """Each file among the entries with its content in parts, in an order that fetches each pack once.
 
     Where the source gives an empty chunk, as `Salvage` does, the content of that chunk's files ends early.

@@ -38,7 +38,7 @@ class Retry(Protocol):
     def __call__(self, step: Callable[[], T], /) -> T: ...
 
 
-def _once(step: Callable[[], T]) -> T:
+def _once[T](step: Callable[[], T]) -> T:
     return step()
 
 

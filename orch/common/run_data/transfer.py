@@ -132,7 +132,7 @@ class Sender:
             self._progress(size)
 
 
-def fetch(source: Source, digests: Sequence[bytes]) -> Generator[Buffer, None, None]:
+def fetch(source: Source, digests: Sequence[bytes]) -> Generator[Buffer]:
     """The content of these chunks, in order. Later chunks are fetched while the caller handles earlier chunks."""
     lookahead = source.prepare(digests)
     if len(digests) <= 1:

@@ -102,7 +102,7 @@ class Connection:
     def receive_header(self) -> Header:
         try:
             return msgspec.msgpack.decode(self._receive(MAX_HEADER_BYTES), type=Header)
-        except (msgspec.DecodeError, UnicodeError, RecursionError):
+        except msgspec.DecodeError, UnicodeError, RecursionError:
             raise ConnectionError("a header is malformed") from None
 
     def receive_body(self, limit: int = CHUNK_BYTES) -> bytes:

@@ -164,7 +164,7 @@ def key_id_of(token: str) -> str:
     """The ID of the key that a JSON Web Token claims to be signed with; empty if the token is malformed."""
     try:
         return str(jws.extract_compact(token.encode()).headers().get("kid", ""))
-    except (JoseError, ValueError, TypeError, AttributeError, RecursionError):
+    except JoseError, ValueError, TypeError, AttributeError, RecursionError:
         return ""
 
 

@@ -110,7 +110,7 @@ class _Parser:
         try:
             text: str = json.loads(quoted) if self._is_json else _ESCAPE.sub(_unescape, quoted[1:-1])
             text.encode()  # rejects lone surrogates
-        except (ValueError, KeyError, OverflowError):
+        except ValueError, KeyError, OverflowError:
             raise self._error(line, r"invalid escape sequence in a string; write a backslash as \\") from None
         if "\0" in text:
             raise self._error(line, "a string contains a NUL character")

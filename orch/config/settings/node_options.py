@@ -43,7 +43,7 @@ def limits(options: Mapping[str, str]) -> dict[str, Any]:
 def _plugin_settings(text: str) -> None:
     try:
         is_valid = json.loads(text).keys() <= {"args", "config"}
-    except (ValueError, AttributeError):
+    except ValueError, AttributeError:
         is_valid = False
     if not is_valid:
         raise ValueError('JSON such as {"args": [], "config": {}}')

@@ -41,7 +41,7 @@ def read_settings(server_dir: str) -> StoredSettings | None:
     file = Path(server_dir, SETTINGS_FILE)
     try:
         return msgspec.json.decode(file.read_bytes(), type=StoredSettings)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
     except OSError as error:
         raise StorageError(f"cannot read {file}: {error.strerror}") from error
@@ -67,7 +67,7 @@ def remembered_data_dir(label: str) -> str:
         own = _pointer(label)
         others = list(own.parent.glob("*.data-dir"))
         return os.fsdecode((others[0] if len(others) == 1 else own).read_bytes()).removesuffix("\n")
-    except (OSError, RuntimeError):  # RuntimeError: the user has no home directory
+    except OSError, RuntimeError:  # RuntimeError: the user has no home directory
         return ""
 
 

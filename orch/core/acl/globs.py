@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import TypeVar
 
 from orch.model.util.glob import fits
 
-T = TypeVar("T")
 
-
-def closest(rules: Mapping[str, T], name: str) -> T | None:
+def closest[T](rules: Mapping[str, T], name: str) -> T | None:
     """The rule for this exact name, or else for the matching glob with the most literal characters."""
     if name in rules:
         return rules[name]

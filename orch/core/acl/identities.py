@@ -113,7 +113,7 @@ def keys_of_set(document: Mapping[str, object]) -> tuple[jwk.Key, ...]:
             continue
         try:
             found.append(jwk.import_key(dict(one)))
-        except (ValueError, TypeError, KeyError, JoseError):
+        except ValueError, TypeError, KeyError, JoseError:
             continue
     return tuple(found)
 
@@ -134,7 +134,7 @@ def read_head(token: str, settings: LoginSettings) -> Head:
         raise Unauthorized(f"the login token has {len(token)} bytes: {MAX_TOKEN} are allowed")
     try:
         head = jws.extract_compact(token.encode(), registry=_registry(ALGORITHMS)).headers()
-    except (JoseError, ValueError, TypeError, AttributeError, RecursionError):
+    except JoseError, ValueError, TypeError, AttributeError, RecursionError:
         head = None
     if not isinstance(head, dict) or token.count(".") != 2:
         raise Unauthorized("the login token is not a JSON Web Token (three base64 parts separated by dots)")
@@ -184,7 +184,7 @@ def _signed(token: str, keys: Iterable[jwk.Key], head: Head) -> Mapping[str, obj
                 warnings.simplefilter("ignore", SecurityWarning)
                 payload = jws.deserialize_compact(token, key, [head.algorithm], registry).payload
             claims = msgspec.json.decode(payload or b"")
-        except (JoseError, ValueError, TypeError, RecursionError):
+        except JoseError, ValueError, TypeError, RecursionError:
             continue
         if isinstance(claims, dict):
             return claims

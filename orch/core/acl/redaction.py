@@ -7,7 +7,7 @@ secret one character at a time, even though no response contains it.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 from msgspec.structs import replace
 
@@ -17,14 +17,12 @@ from orch.model.nodes.node import Node
 from orch.model.tenants.security import ACLToken, RootKey, StoredVariable
 from orch.model.volumes.volume import CSIVolume
 
-T = TypeVar("T")
-
 REDACTED: Final = "[REDACTED]"
 """Stands for a secret in a response. A client that sends it back keeps the stored secret."""
 MOUNT_FLAGS: Final = "mountflags"
 
 
-def redacted(record: T, acl: ACL) -> T:
+def redacted[T](record: T, acl: ACL) -> T:
     """The record as a caller with these privileges may see it, given that the caller may list it."""
     shown: Any = record
     match record:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from array import array
 from bisect import bisect_left, insort
 from collections.abc import Callable, Hashable, Iterable
-from typing import Any, Final, Generic, TypeVar, final
+from typing import Any, Final, final
 
 import numpy as np
 from numpy.typing import NDArray
@@ -20,7 +20,6 @@ from orch.model.scheduling.waiting import Free, Headroom
 Mask = NDArray[np.bool_]
 Rows = NDArray[np.int64]
 Column = NDArray[np.signedinteger[Any]]
-K = TypeVar("K", bound=Hashable)
 
 FIRST_ROWS: Final = 64
 NEVER: Final = 1 << 62
@@ -40,7 +39,7 @@ WIDE: Final = (SEEN, CHANGED)
 
 
 @final
-class Codes(Generic[K]):
+class Codes[K: Hashable]:
     """Numbers for hashable values, counted by reference so that unused values are dropped."""
 
     def __init__(self) -> None:

@@ -3,18 +3,16 @@
 from __future__ import annotations
 
 from heapq import heappop, heappush
-from typing import Final, Generic, TypeVar, final
+from typing import Final, final
 
 from orch.model.errors import NoLeader
 from orch.model.scheduling.evaluation import Plan
-
-Reply = TypeVar("Reply")
 
 DISABLED: Final = "this server accepts no plans, because it is not the leader"
 
 
 @final
-class PlanQueue(Generic[Reply]):
+class PlanQueue[Reply]:
     """Holds queued plans. `Reply` is the caller's handle for responding to the scheduler."""
 
     def __init__(self) -> None:

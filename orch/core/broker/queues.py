@@ -11,7 +11,7 @@ are invalid.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import Any, Final, Generic, TypeVar, cast, final, overload
+from typing import Any, Final, cast, final, overload
 
 from msgspec.structs import replace
 
@@ -50,11 +50,9 @@ FOLLOW_UP_MIN_WAIT: Final = 1 * MINUTE
 FOLLOW_UP_SPREAD: Final = 5 * MINUTE
 _PLAIN_TOPICS: Final = frozenset({"Allocation", "Job", "Deployment"})
 
-B = TypeVar("B", bound=Deliveries)
-
 
 @final
-class LeaderQueues(Generic[B]):
+class LeaderQueues[B: Deliveries]:
     """The leader's eval broker and blocked evaluations."""
 
     broker: B

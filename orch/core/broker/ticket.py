@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 if TYPE_CHECKING:
-    from typing_extensions import TypeVar
+    from typing import TypeVar
 
     from orch.model.scheduling.evaluation import Evaluation
 

@@ -16,12 +16,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from functools import partial
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from orch.model.tenants.shares import Pool, furthest_over, overdrawn
 from orch.model.util.sizes import MIB
-
-K = TypeVar("K", bound=Hashable)
 
 MINOR_PART: Final = 16
 """Less than one in this many parts of a change is not its cause: a log line does not make a volume grow."""
@@ -62,7 +60,7 @@ class MountedInput(NamedTuple):
     readers: frozenset[str]
 
 
-def choose_victim(
+def choose_victim[K: Hashable](
     pressure: Pressure, use: Mapping[K, int], requests: Mapping[K, int], has_larger_volume: Callable[[int], bool]
 ) -> tuple[K, int] | None:
     """The allocation to evict, and how much of its request the disk can honour. None if no allocation is the cause.
@@ -145,7 +143,7 @@ def _shortfall(pressure: Pressure) -> int:
     return 0
 
 
-def main_writers(written: Mapping[K, int], added: int) -> list[K]:
+def main_writers[K: Hashable](written: Mapping[K, int], added: int) -> list[K]:
     """The writers that are charged for a shared directory that has grown by `added`.
 
     A writer is spared if the writer has added only a minor part of an equal share of that growth.

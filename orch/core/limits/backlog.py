@@ -10,15 +10,13 @@ once, on the spare place. When a task of A ends, the two regular places are stil
 from __future__ import annotations
 
 from collections import Counter, deque
-from typing import Generic, TypeVar, final
+from typing import final
 
 from orch.model.tenants.shares import admits
 
-T = TypeVar("T")
-
 
 @final
-class Backlog(Generic[T]):
+class Backlog[T]:
     """Decides which waiting work starts, without any waiting of its own (stateful)."""
 
     def __init__(self, capacity: int, spare: int) -> None:

@@ -6,7 +6,7 @@ import re
 from base64 import b64encode
 from collections.abc import Iterable, Iterator, Mapping
 from hashlib import sha256
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -37,8 +37,6 @@ from orch.model.spec.files.durations import format_duration
 from orch.model.tenants.security import ACLPolicy, ACLToken, OneTimeToken
 from orch.model.values import HOUR, MINUTE, SECOND
 
-R = TypeVar("R", bound=Record)
-
 NAME: Final = re.compile(r"[a-zA-Z0-9-]{1,128}")
 UUID: Final = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.I)
 MAX_DESCRIPTION: Final = 256
@@ -65,7 +63,7 @@ def require_policies(names: Iterable[str], snapshot: Snapshot) -> None:
             raise BadRequest(f"ACL policy {name} does not exist{advice}")
 
 
-def with_hash(record: R) -> R:
+def with_hash[R: Record](record: R) -> R:
     """The record with `hash` set to the hash of its content, which replication between regions compares."""
     plain = replace(record, hash="", create_index=0, modify_index=0)
     return replace(record, hash=b64encode(sha256(pack(plain)).digest()).decode())

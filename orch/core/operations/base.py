@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from functools import cache
 from importlib import import_module
-from typing import Any, ClassVar, Final, Generic, NamedTuple, TypeVar, cast
+from typing import Any, ClassVar, Final, NamedTuple, TypeVar, cast
 
 from msgspec.structs import replace
 
@@ -23,7 +23,7 @@ from orch.model.values import DEFAULT_NAMESPACE
 R = TypeVar("R")
 
 
-class Decision(NamedTuple, Generic[R]):
+class Decision[R](NamedTuple):
     """Commands to apply atomically in this order, and the response, built from their index.
 
     The response is computed before the commands are written, and is stored with them in the log. A response that
@@ -47,7 +47,7 @@ class Subject(NamedTuple):
     beside: str = ""
 
 
-class Operation(Record, Generic[R], kw_only=True):
+class Operation[R](Record, kw_only=True):
     """A request to the leader, with a response of type `R`."""
 
     NAME: ClassVar[str]
@@ -133,10 +133,7 @@ def operation_type(name: str) -> type[Operation[Any]]:
     return _OPERATIONS[name]
 
 
-Op = TypeVar("Op", bound=Operation[Any])
-
-
-def from_arguments(kind: type[Op], arguments: Mapping[str, object]) -> Op:
+def from_arguments[Op: Operation[Any]](kind: type[Op], arguments: Mapping[str, object]) -> Op:
     """An operation from plain data with Nomad's field names. Null means absent, except inside a job's document."""
     plain = dict(arguments)
     job = plain.pop("Job", None)

@@ -175,7 +175,7 @@ def _duration(field: _Field) -> int:
     wrong = field.error('must be a duration of at least a second with its unit, such as "90m" or "48h"')
     try:
         value = parse_duration(_text(field)) if isinstance(field.value, str) else _whole(field, MAX_NUMBER)
-    except (ValueError, BadSetting):
+    except ValueError, BadSetting:
         raise wrong from None
     if value and not SECOND <= value <= MAX_NUMBER:
         raise wrong
@@ -186,5 +186,5 @@ def _size(field: _Field) -> int:
     try:
         is_size = isinstance(field.value, str) and not field.value.isdecimal()
         return _whole(field._replace(value=parse_bytes(_text(field))) if is_size else field, MAX_NUMBER)
-    except (ValueError, BadSetting):
+    except ValueError, BadSetting:
         raise field.error('must be a number of bytes, or a size such as "10GiB"') from None

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Any, Final, Generic, NamedTuple, NotRequired, TypeVar, get_args
+from typing import Any, Final, NamedTuple, NotRequired, TypeVar, get_args
 
 from orch.core.operations.base import Operation
 from orch.core.state.rows.stamps import stamped
@@ -22,14 +22,14 @@ _KEYS: Final[Mapping[type, str]] = {
 """The key under which an idempotency record has a packed record of each type."""
 
 
-class Stored(NamedTuple, Generic[T]):
+class Stored[T: Record](NamedTuple):
     """A record, and the index of its write."""
 
     write_index: int
     record: T
 
 
-def stored(record: T, existing: T | None = None) -> Callable[[int], Stored[T]]:
+def stored[T: Record](record: T, existing: T | None = None) -> Callable[[int], Stored[T]]:
     """A response that has the record as it is after replacing `existing`."""
     return lambda index: Stored(index, stamped(record, existing, index))
 

@@ -6,13 +6,12 @@ enough. The digest tells the two apart, so the stored form needs no header, and 
 
 from __future__ import annotations
 
-from typing import Final, TypeAlias, TypeVar
+from typing import Final, TypeAlias
 
 import zstandard
 from blake3 import blake3
 
 Buffer: TypeAlias = bytes | memoryview
-B = TypeVar("B", bound=Buffer)
 
 CHUNK_BYTES: Final = 8 << 20
 SMALL_BYTES: Final = 256 << 10
@@ -41,7 +40,7 @@ def encode(content: bytes) -> bytes:
     return frame if len(frame) <= WORTHWHILE * len(content) else content
 
 
-def decode(digest: bytes, stored: B) -> B | bytes | None:
+def decode[B: Buffer](digest: bytes, stored: B) -> B | bytes | None:
     """The content of a stored form; None if that is not the chunk with this digest."""
     if digest_of(stored) == digest:
         return stored

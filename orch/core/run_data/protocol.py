@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from enum import IntEnum
-from typing import Final, TypeVar
+from typing import Final
 
 from orch.model.errors import Unavailable
 from orch.model.method import Method
@@ -19,10 +19,8 @@ WINDOW: Final = 16
 FULL_BYTES: Final = 8 << 20
 """With less room, a disk rejects chunks."""
 
-T = TypeVar("T")
 
-
-def batches(items: Sequence[T], size: int = MAX_BATCH) -> Iterator[Sequence[T]]:
+def batches[T](items: Sequence[T], size: int = MAX_BATCH) -> Iterator[Sequence[T]]:
     return (items[start : start + size] for start in range(0, len(items), size))
 
 

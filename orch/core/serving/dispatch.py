@@ -18,7 +18,7 @@ from bisect import bisect_left
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Generic, TypeVar, final
+from typing import final
 
 from orch.model.serving.endpoint_load import LATENCY_BOUNDS, Load
 from orch.model.serving.routes import Route, Target
@@ -59,12 +59,8 @@ class Backend:
         self.was_ready = self.was_ready or is_ready
 
 
-R = TypeVar("R", bound=Request)
-B = TypeVar("B", bound=Backend)
-
-
 @final
-class Dispatcher(Generic[R, B]):
+class Dispatcher[R: Request, B: Backend]:
     """The queue and the replicas of one endpoint at one ingress (stateful).
 
     Call `grants` after each change, and every few seconds, because a wait for a further replica ends with time.

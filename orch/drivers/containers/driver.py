@@ -201,7 +201,7 @@ class ContainerDriver(WatchedDriver):
         except (APIError, requests.RequestException) as error:
             self.destroy_task(unstarted)
             raise _start_failure(name, error) from None
-        except (DriverError, OSError):
+        except DriverError, OSError:
             self.destroy_task(unstarted)
             raise
         handle = TaskHandle(driver=self.name, id=task.id, state={**state, "container": container}, network=network)

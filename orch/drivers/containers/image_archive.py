@@ -55,9 +55,9 @@ def retagged(file: IO[bytes], tag_for: Callable[[str], str]) -> Iterator[bytes]:
                     indexes[name] = rewrite(json.loads(content.read(MAX_READ_BYTES)), tag_for)
                 elif name and not _may_name_images(name) and not _may_name_images(member.linkname):
                     yield from _copy(name, member, content)
-    except (tarfile.TarError, EOFError, zlib.error, lzma.LZMAError, zstandard.ZstdError, OSError):
+    except tarfile.TarError, EOFError, zlib.error, lzma.LZMAError, zstandard.ZstdError, OSError:
         raise BadArchive("it is not a complete tar file, plain or compressed with gzip, bzip2, xz or zstd") from None
-    except (ValueError, LookupError, TypeError, AttributeError, RecursionError):
+    except ValueError, LookupError, TypeError, AttributeError, RecursionError:
         raise BadArchive("its list of images is invalid") from None
     if not indexes:
         raise BadArchive(f"it has neither {DOCKER_INDEX} nor {OCI_INDEX}: write it with `docker save` or `podman save`")

@@ -38,5 +38,5 @@ def _read(file: str) -> auth.AuthConfig:
         return auth.AuthConfig({"auths": auth.parse_auth(found.get("auths") or {}, raise_on_error=True), **stores})
     except OSError as error:
         raise DockerException(f"cannot read {file}: {error.strerror}") from None
-    except (ValueError, AttributeError, TypeError):
+    except ValueError, AttributeError, TypeError:
         raise DockerException(f"{file} is not in the format of Docker's config.json") from None

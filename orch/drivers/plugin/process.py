@@ -243,7 +243,7 @@ def _read_prints(name: str, channel: grpc.Channel) -> None:
     try:
         for printed in _stream(channel, schema.STDIO, "StreamStdio", schema.make("Nothing"), "Printed", None):
             log.debug("plugin %s: %s", name, printed.data.decode(errors="replace").rstrip())
-    except (grpc.RpcError, ValueError):  # the plugin has exited or lacks this RPC, or the channel was closed
+    except grpc.RpcError, ValueError:  # the plugin has exited or lacks this RPC, or the channel was closed
         return
 
 

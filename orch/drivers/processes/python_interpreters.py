@@ -48,7 +48,7 @@ def _version(interpreter: Path) -> str:
         return ""
     try:
         done = subprocess.run([interpreter, "-V"], capture_output=True, timeout=PROBE_SECONDS, check=False)
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return ""
     version = re.match(rb"Python (3\.\d+\.\d+)", done.stdout)
     return version[1].decode() if version else ""

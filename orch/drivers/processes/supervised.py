@@ -118,7 +118,7 @@ class SupervisedDriver(WatchedDriver, ABC):
             spec = self.plan(task, cpuset)
             groups = spec.get("cgroups", [])
             started = self._supervisors.start(task.id, {**spec, "logs": log_spec(task)})
-        except (DriverError, OSError):
+        except DriverError, OSError:
             self.clean_up(TaskHandle(driver=self.name, id=task.id))
             cgroups.remove(tuple(groups))
             raise

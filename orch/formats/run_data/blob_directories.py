@@ -93,7 +93,7 @@ class Migration:
     async def _migrate(self, directory: Path) -> None:
         try:
             owner = self._owner(await self._workers.on_thread((directory / OWNER_FILE).read_bytes))
-        except (FileNotFoundError, NotADirectoryError, ValueError, TypeError):
+        except FileNotFoundError, NotADirectoryError, ValueError, TypeError:
             log.warning("%s names no job, and is not converted", directory)
             return
         if owner is not None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from functools import lru_cache
 from itertools import islice
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 from msgspec.structs import replace
@@ -31,8 +31,6 @@ from orch.model.document import Document
 from orch.model.encoding.schemas import NewerData, check_fields, fingerprint
 from orch.model.jobs.job import Job, Task, TaskGroup
 from orch.model.levels import FORMAT_VERSION
-
-T = TypeVar("T")
 
 MAX_SHARED: Final = 16 << 10
 """Size in bytes of the largest task groups that jobs share in memory."""
@@ -152,7 +150,7 @@ def pack(value: Any) -> bytes:
     return _encoder.encode(value)
 
 
-def unpack(data: bytes, kind: type[T]) -> T:
+def unpack[T](data: bytes, kind: type[T]) -> T:
     """The inverse of `pack` for a known type."""
     decoder = _decoders.get(kind)
     if decoder is None:
@@ -283,7 +281,7 @@ def _decode_registration(data: bytes, versions: Versions) -> Command:
     return replace(command, job=command.job.changed(task_groups=groups))
 
 
-def from_json(value: Any, kind: type[T]) -> T:
+def from_json[T](value: Any, kind: type[T]) -> T:
     """Decode a record from plain JSON data. At any depth, null is treated as absent, like a zero value in Go.
 
     Raises: msgspec.ValidationError with the path of the invalid value.

@@ -267,7 +267,7 @@ class Job(JobBlock):
                 return group
         return None
 
-    def asks_same(self, other: "Job") -> bool:
+    def asks_same(self, other: Job) -> bool:
         """Whether both jobs are equal, apart from server-managed fields (R-106: then there is no new version)."""
         noted = (name for name, one in self.ABOUT.items() if one.is_bookkeeping)
         return self == other.changed(**{name: getattr(self, name) for name in noted})

@@ -356,5 +356,5 @@ def time_zone(name: str) -> ZoneInfo:
         return ZoneInfo(name or "UTC")
     except ValueError:  # a path outside the database
         raise BadCron("a time zone is a name such as Europe/Berlin") from None
-    except (OSError, ZoneInfoNotFoundError):
+    except OSError, ZoneInfoNotFoundError:
         raise BadCron(f"the time zone {name} does not exist") from None

@@ -7,11 +7,9 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import PurePath
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from orch.model.lang.durations import parse_duration
-
-T = TypeVar("T")
 
 Read = Callable[[str], Any]
 """Parses a value. Raises: ValueError that says what is allowed."""
@@ -20,7 +18,7 @@ _BOOLEANS: Final = {"1": True, "t": True, "true": True, "0": False, "f": False, 
 
 
 @dataclass(frozen=True)
-class Kind(Generic[T]):
+class Kind[T]:
     """A `Read` for the texts that `parse` converts to a value that `accepts` holds for.
 
     `allowed` completes the sentence "the option must be".

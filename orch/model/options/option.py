@@ -5,15 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import KW_ONLY, dataclass, replace
 from difflib import get_close_matches
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from orch.model.options.kinds import SWITCH, Read
 
-T = TypeVar("T")
-
 
 @dataclass(frozen=True)
-class Option(Generic[T]):
+class Option[T]:
     """An option. Its value is stored as text, and parsed where it is used."""
 
     name: str

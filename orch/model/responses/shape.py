@@ -32,7 +32,7 @@ class _Blocks:
         return dict
 
 
-def shaped(kind: type[T], data: Any) -> T:
+def shaped[T](kind: type[T], data: Any) -> T:
     """Response data as a value of a type of `objects`, or a list or map of such; null stays null.
 
     An object whose type has `total=False` stays as it is. Without the fields of a newer server, an object that is read

@@ -9,12 +9,9 @@ from __future__ import annotations
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from enum import StrEnum
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from orch.model.errors import SystemFailure
-
-K = TypeVar("K")
-T = TypeVar("T")
 
 NO_NAMESPACE: Final = ""
 """Stands for orch's own work and for unidentified clients, which together have the share of one namespace."""
@@ -75,13 +72,13 @@ def why(pool: Pool, namespace: str) -> str:
     return f"the pool of {pool} is full, and {who} has used up its share"
 
 
-def furthest_over(use: Mapping[K, int], requests: Mapping[K, int] | None = None) -> K:
+def furthest_over[K](use: Mapping[K, int], requests: Mapping[K, int] | None = None) -> K:
     """The owner who gives way; of equals, the first."""
     requested = requests or {}
     return max(use, key=lambda owner: use[owner] - requested.get(owner, 0))
 
 
-def honoured(requests: Mapping[K, int], capacity: int) -> dict[K, int]:
+def honoured[K](requests: Mapping[K, int], capacity: int) -> dict[K, int]:
     """The requests as far as `capacity` covers them. The shortfall comes off the largest requests first."""
     left = max(capacity, 0)
     granted: dict[K, int] = {}
@@ -91,7 +88,7 @@ def honoured(requests: Mapping[K, int], capacity: int) -> dict[K, int]:
     return granted
 
 
-def overdrawn(use: Mapping[K, int], requests: Mapping[K, int], lacking: int, margin: int) -> dict[K, int]:
+def overdrawn[K](use: Mapping[K, int], requests: Mapping[K, int], lacking: int, margin: int) -> dict[K, int]:
     """The shares of the owners who may have to give way, in a pool that is `lacking` so much of its free `margin`.
 
     These owners exceed their requests by over half of the margin, or use a part of a request that the pool cannot
@@ -131,7 +128,7 @@ def gives_way(use: Mapping[Owner, int], asker: Owner | None = None) -> Owner:
     return furthest_over({owner: amount for owner, amount in wanted.items() if owner.namespace == namespace})
 
 
-def eviction_order(
+def eviction_order[T](
     items: Iterable[T],
     namespace_of: Callable[[T], str],
     size_of: Callable[[T], int],
@@ -158,6 +155,6 @@ def eviction_order(
         yield item
 
 
-def service_order(items: Iterable[T], namespace_of: Callable[[T], str]) -> list[T]:
+def service_order[T](items: Iterable[T], namespace_of: Callable[[T], str]) -> list[T]:
     """A backlog in which the namespaces take turns: what would be evicted first is served last."""
     return list(eviction_order(reversed(list(items)), namespace_of, lambda _: 1))[::-1]

@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-from typing import Generic, TypeVar, final
-
-Time = TypeVar("Time", int, float)
+from typing import final
 
 
-def delay_after(retries: int, first: Time, longest: Time) -> Time:
+def delay_after[Time: (int, float)](retries: int, first: Time, longest: Time) -> Time:
     """The delay after this many retries, in any unit: `first`, then twice the previous delay, up to `longest`."""
     return min(first * (1 << min(retries, 64)), longest)  # an unbounded power would overflow a float
 
 
 @final
-class Backoff(Generic[Time]):
+class Backoff[Time: (int, float)]:
     """The delays of `delay_after`, for a loop that does not count its retries."""
 
     def __init__(self, first: Time, longest: Time) -> None:

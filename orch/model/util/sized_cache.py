@@ -4,19 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Hashable
 from operator import itemgetter
-from typing import Final, Generic, TypeVar, final
+from typing import Final, final
 
 from cachetools import FIFOCache
-
-K = TypeVar("K", bound=Hashable)
-V = TypeVar("V")
 
 ENTRY_BYTES: Final = 256
 """Charged for each entry in addition to its value, so that the limit also bounds the number of empty values."""
 
 
 @final
-class SizedCache(Generic[K, V]):
+class SizedCache[K: Hashable, V]:
     """Evicts the oldest entries beyond `max_bytes`. The newest entry stays whatever its size. Not thread-safe."""
 
     def __init__(self, max_bytes: int) -> None:

@@ -4,16 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Hashable
 from heapq import heappop, heappush
-from typing import Final, Generic, TypeVar, final
-
-K = TypeVar("K", bound=Hashable)
+from typing import Final, final
 
 FEW: Final = 64
 """So many obsolete entries are not worth a new heap."""
 
 
 @final
-class TimerHeap(Generic[K]):
+class TimerHeap[K: Hashable]:
     """Keys ordered by due time, and by insertion for equal times.
 
     A postponed key keeps its heap entry until that entry comes up, so postponing costs one dictionary write.

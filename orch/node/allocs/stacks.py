@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
 from pathlib import PurePath
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 import psutil
@@ -29,8 +29,6 @@ from orch.model.options.drivers import NO_REMOTE_EXEC
 from orch.model.runs.stacks import MAIN_THREAD, AllocStacks, ThreadStack
 from orch.node.allocs.alloc_runner import AllocRunner
 from orch.node.processes.task_processes import TaskProcesses
-
-T = TypeVar("T")
 
 SECONDS: Final = 20.0
 """The time for one allocation, which is less than a server waits for a node."""
@@ -118,7 +116,7 @@ def _of_task(runner: AllocRunner, task: str, deadline: float) -> Iterator[Thread
         yield f'task "{task}" has no Python process, and py-spy reads only Python'
 
 
-def _read(pid: int, work: Callable[[], T], seconds: float = 0.0) -> T:
+def _read[T](pid: int, work: Callable[[], T], seconds: float = 0.0) -> T:
     """A process that is stuck in the kernel can block its readers, and a stall's restart waits for the stacks.
 
     Raises: _Unreadable, psutil.NoSuchProcess.

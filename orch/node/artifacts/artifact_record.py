@@ -84,13 +84,13 @@ class ArtifactRecord:
                 return not self.is_known and bool(whole.read(1))
         except FileNotFoundError:
             return self.is_known  # the source has gained a file
-        except (OSError, EscapesDirectory):
+        except OSError, EscapesDirectory:
             return False
 
     def _is_untouched(self, name: bytes) -> bool:
         try:
             status = self._files.stat(os.fsdecode(name))
-        except (OSError, EscapesDirectory):
+        except OSError, EscapesDirectory:
             return False
         return stat.S_ISREG(status.st_mode) and status.st_mtime_ns == self._fetched[name].mtime_ns
 

@@ -19,7 +19,7 @@ class ServiceDefinition(TypedDict):
     TaggedAddresses: NotRequired[dict[str, dict[str, str | int]]]
     Connect: NotRequired[dict[str, bool]]
     Weights: NotRequired[dict[str, int]]
-    Proxy: NotRequired["Proxy"]
+    Proxy: NotRequired[Proxy]
     Checks: NotRequired[list[dict[str, object]]]
 
 

@@ -20,7 +20,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from operator import attrgetter
 from pathlib import Path
-from typing import Final, TypeVar, final
+from typing import Final, final
 from urllib.parse import quote
 
 from msgspec.structs import replace
@@ -52,7 +52,6 @@ LONGEST_PAUSE: Final = 5.0
 """The maximum backoff in seconds."""
 
 Reporter = Callable[[str], None]
-T = TypeVar("T")
 
 
 class MountedVolume(Record):
@@ -293,7 +292,7 @@ def _sleep(seconds: float) -> bool:
     return False
 
 
-def _retry(
+def _retry[T](
     work: Callable[[], T], timeout: float, pause: Callable[[float], bool], report: Reporter, *, timeouts: int = TIMEOUTS
 ) -> T:
     """Retry transient errors with backoff. `pause` waits, and returns whether to give up. Raises: OrchError.

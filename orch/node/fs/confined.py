@@ -92,7 +92,7 @@ class Confined:
         """Whether `path` leads to a regular file below the root. Never raises."""
         try:
             return stat.S_ISREG(self.stat(path).st_mode)
-        except (OSError, EscapesDirectory):
+        except OSError, EscapesDirectory:
             return False
 
     def open_regular(self, path: StrPath) -> int:
@@ -129,7 +129,7 @@ class Confined:
             listener = directory.listen(name)
         try:
             self.chmod(path, 0o666)
-        except (OSError, EscapesDirectory):
+        except OSError, EscapesDirectory:
             listener.close()
             raise
         return listener

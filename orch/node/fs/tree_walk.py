@@ -9,7 +9,7 @@ from collections.abc import Generator, Iterator
 from contextlib import suppress
 from typing import NamedTuple, final
 
-Statuses = Generator[os.stat_result | None, None, None]
+Statuses = Generator[os.stat_result | None]
 
 
 def statuses(root: str) -> Statuses:
@@ -19,7 +19,7 @@ def statuses(root: str) -> Statuses:
     """
     try:
         yield from _by_paths(root) if sys.platform == "win32" else _by_descriptors(root)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return
     except OSError:
         yield None
@@ -40,7 +40,7 @@ def _by_paths(root: str) -> Statuses:
                 yield status
                 if stat.S_ISDIR(status.st_mode) and not getattr(status, "st_reparse_tag", 0):  # a junction has a tag
                     waiting.append(path)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             continue
         except OSError:
             yield None
@@ -99,7 +99,7 @@ class _Cursor:
             name = self.levels[-1].waiting.pop()
             try:
                 self._enter(name)
-            except (FileNotFoundError, NotADirectoryError):
+            except FileNotFoundError, NotADirectoryError:
                 continue
             except OSError:
                 self.has_skipped = True

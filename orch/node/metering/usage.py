@@ -97,7 +97,7 @@ def _proportional_bytes(pid: int, rss: int) -> int:
         return int(getattr(psutil.Process(pid).memory_full_info(), "pss", rss))
     except psutil.NoSuchProcess:  # the other processes now have its share
         return 0
-    except (psutil.Error, OSError):
+    except psutil.Error, OSError:
         return rss
 
 

@@ -14,7 +14,7 @@ import subprocess
 from collections.abc import Callable, Mapping, Sequence
 from functools import lru_cache
 from pathlib import Path
-from typing import Final, NotRequired, TypedDict, TypeVar, final
+from typing import Final, NotRequired, TypedDict, final
 
 from orch.common.limits.deadlines import PathHangs, responds, within_deadline
 from orch.model.allocs.alloc import NetworkStatus
@@ -30,7 +30,6 @@ TIMEOUT: Final = 30.0
 MODE: Final = "cni/"
 UNKNOWN_VERSION: Final = "0.0.0"
 
-T = TypeVar("T")
 PortMap = Mapping[str, tuple[str, int, int]]
 
 
@@ -169,7 +168,7 @@ class CniNetworks:
                 continue
             try:
                 described: Network = json.loads(decode_text(path.read_bytes(), path))
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 continue
             if isinstance(described, dict) and isinstance(described.get("name"), str):
                 found.setdefault(described["name"], described)
@@ -207,7 +206,7 @@ class CniNetworks:
         return _response(f"CNI plugin {kind}", command, [str(program)], settings, environment)
 
 
-def _read(directory: Path, work: Callable[[], T]) -> T:
+def _read[T](directory: Path, work: Callable[[], T]) -> T:
     try:
         return within_deadline(directory, work)
     except PathHangs as error:
@@ -217,7 +216,7 @@ def _read(directory: Path, work: Callable[[], T]) -> T:
 def _version_of(plugin: Path) -> str:
     try:
         return _version(str(plugin), within_deadline(plugin, plugin.stat).st_mtime_ns)
-    except (OSError, subprocess.SubprocessError):
+    except OSError, subprocess.SubprocessError:
         return UNKNOWN_VERSION
 
 

@@ -361,7 +361,7 @@ def remove(folders: tuple[str, ...]) -> None:
             try:
                 os.rmdir(directory)  # noqa: PTH106
                 break
-            except (FileNotFoundError, PermissionError):
+            except FileNotFoundError, PermissionError:
                 break
             except OSError:
                 if time.monotonic() > deadline or not os.access(directory, os.W_OK):

@@ -184,7 +184,7 @@ class Supervisors:
                 wire.send(connection, message)
                 give_way()
                 return connection, _read_response(connection)
-            except (ConnectionError, FileNotFoundError):
+            except ConnectionError, FileNotFoundError:
                 if connection is not None:
                     connection.close()
                 if last:
@@ -433,14 +433,14 @@ class _Watcher:
             return
         try:
             self._register(connection, directory)
-        except (OSError, ValueError):  # the watcher was closed meanwhile
+        except OSError, ValueError:  # the watcher was closed meanwhile
             connection.close()
 
     def _take_result(self, connection: socket.socket) -> ExitResult | None:
         """Read a task's exit, which frees its supervisor for another task; None if the connection closed first."""
         try:
             response = wire.receive_response(connection)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             response = None
         if response is None:
             connection.close()

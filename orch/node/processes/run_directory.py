@@ -16,7 +16,7 @@ def read_state(directory: Path) -> State:
     """The state that the supervisor recorded at task start; empty if unreadable."""
     try:
         state: State = json.loads((directory / "state.json").read_text())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return {}
     return state if isinstance(state, dict) else {}
 
@@ -56,7 +56,7 @@ def read_exit(directory: Path) -> ExitResult:
     """The exit that this run directory records, once its supervisor is gone."""
     try:
         return exit_result(json.loads((directory / "exit.json").read_text()))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         kill_orphan(directory)
         return ExitResult(error="the supervisor of the task exited unexpectedly: its exit code is lost")
 
@@ -65,7 +65,7 @@ def read_exit_time(directory: Path) -> int:
     """When the task's main process exited, in ns; 0 if that is not recorded."""
     try:
         recorded: Exit = json.loads((directory / "exit.json").read_text())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0
     return recorded.get("time", 0)
 

@@ -47,7 +47,7 @@ class TaskProcesses(NamedTuple):
             if any(self.task_id in line.split("/") for line in groups):
                 return True
             return _pid_namespace(pid) == _pid_namespace(main) != _pid_namespace("self")
-        except (psutil.Error, OSError):
+        except psutil.Error, OSError:
             return False
 
 

@@ -76,7 +76,7 @@ def _end_of(files: AllocFiles, name: str, limit: int) -> bytes:
             data += piece.data
             if len(data) > 2 * limit:  # the task writes as fast as this reads
                 break
-    except (OrchError, OSError):
+    except OrchError, OSError:
         return UNREADABLE
     return bytes(data)
 

@@ -117,5 +117,5 @@ def _session_of_parent(pid: int) -> int:
     try:
         parent = psutil.Process(pid).ppid()
         return os.getsid(parent) if parent else -1
-    except (psutil.Error, OSError):
+    except psutil.Error, OSError:
         return -1

@@ -124,7 +124,7 @@ class Follower:
             except Gone:
                 ended = {"exit_code": 0, "signal": 0, "error": "the container was removed outside orch"}
                 break
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 self._missed_since = self._missed_since or time.monotonic()
                 if time.monotonic() - self._missed_since > DAEMON_TIMEOUT:
                     ended = {"exit_code": 0, "signal": 0, "error": "the container's daemon is still unreachable"}

@@ -281,7 +281,7 @@ class Supervisor:
                 return
             message, files = received
             self._serve(message, files, connection)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             connection.close()
 
     def _serve(self, message: Request, files: list[int], connection: socket.socket) -> None:

@@ -21,7 +21,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import cached_property
 from pathlib import Path
-from typing import Final, Literal, TypeVar, final
+from typing import Final, Literal, final
 
 import msgspec
 from msgspec.structs import replace
@@ -48,8 +48,6 @@ from orch.node.state.context import TaskContext, TaskControl
 from orch.node.task_hooks.base import Watch
 from orch.node.task_hooks.results import WorkerSocketHook
 from orch.node.task_hooks.run_data import ending_of, gives_up_storing
-
-T = TypeVar("T")
 
 MAX_REQUEST_BYTES: Final = 8 << 20
 """Bounds the agent's memory. The worker splits longer lists of paths (`FETCHED_FILES` in `item_space.py`)."""
@@ -97,7 +95,7 @@ class _ItemPaths(msgspec.Struct, frozen=True):
     outputs: tuple[str, ...]
 
 
-def _decoded(data: bytes | bytearray, kind: type[T]) -> T:
+def _decoded[T](data: bytes | bytearray, kind: type[T]) -> T:
     """The worker's JSON as this type. Raises: BadRequest."""
     try:
         return msgspec.convert(json.loads(data), kind)  # paths may have lone surrogates

@@ -73,7 +73,7 @@ class Dependencies:
         for key, read in self._reads.items():
             try:
                 seen = read.essence(current.read(key, read.fetch))
-            except (OrchError, TemplateError):
+            except OrchError, TemplateError:
                 continue
             if seen != read.seen:
                 self._reads[key] = read._replace(seen=seen)

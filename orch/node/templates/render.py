@@ -86,7 +86,7 @@ class TemplateFile:
         try:
             content = self._files.read(self._destination())
             self.env = self._parse_env(content)
-        except (OSError, EscapesDirectory, TemplateFailed):
+        except OSError, EscapesDirectory, TemplateFailed:
             content = b""
         self.version, self.is_stale = saved or Version(output=_digest(content)), True
         try:

@@ -150,7 +150,7 @@ class VaultSecrets:
         mount = self._mounts[key] if key in self._mounts else self._look_up_mount(path, "")
         try:
             response = ask(_api_path(path, mount, part), bool(mount))
-        except (Forbidden, NotFound):
+        except Forbidden, NotFound:
             if part == "data" and key in self._mounts:
                 raise
             tried, mount = mount, self._look_up_mount(path, mount)

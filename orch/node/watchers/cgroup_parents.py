@@ -73,7 +73,7 @@ def _children(parent: str) -> set[str]:
 def _number(file: Path) -> int:
     try:
         return int(read_control(str(file)))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0
 
 

@@ -9,17 +9,16 @@ import select
 import socket
 import threading
 import time
-from typing import Final, TypeVar
+from typing import Final
 
 from orch.common.platform import WINDOWS
 from orch.common.platform.http_reads import response_class
 
-T = TypeVar("T")
 SLICE: Final = 0.2 if WINDOWS else None
 """Seconds that one blocking call may take."""
 
 
-def take(items: queue.Queue[T]) -> T:
+def take[T](items: queue.Queue[T]) -> T:
     """The next item of a queue."""
     while True:
         with contextlib.suppress(queue.Empty):

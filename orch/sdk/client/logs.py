@@ -7,7 +7,7 @@ import queue
 import re
 import threading
 from collections.abc import Callable, Hashable, Iterable, Iterator
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from orch.model.errors import OrchError
 from orch.model.tenants.shares import (
@@ -21,8 +21,6 @@ if TYPE_CHECKING:
     from orch.model.responses import AllocationListStub
     from orch.sdk.client.sync_client import Client
 
-T = TypeVar("T")
-Source = TypeVar("Source", bound=Hashable)
 
 POLL_SECONDS: Final = 0.2
 QUEUED_ITEMS: Final = 500
@@ -139,7 +137,7 @@ def previous_attempts(allocs: Iterable[AllocationListStub]) -> dict[tuple[str, s
     return previous
 
 
-def follow_all(
+def follow_all[Source: Hashable, T](
     discover: Callable[[], tuple[Iterable[Source], bool]],
     read: Callable[[Source], Iterator[T]],
     poll_seconds: float = POLL_SECONDS,

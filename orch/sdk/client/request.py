@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING, Generic, Protocol, TypedDict, TypeVar, cast
+from typing import TYPE_CHECKING, Protocol, TypedDict, cast
 
 from orch.model.encoding.path_segments import encoded, segment
 
 if TYPE_CHECKING:
     from orch.sdk.client.base import Meta, Reply
-
-T = TypeVar("T", covariant=True)
 
 
 class Options(TypedDict, total=False):
@@ -39,7 +37,7 @@ def at(*parts: str) -> str:
     return "/v1/" + "/".join(map(encode, parts))
 
 
-class Request(Generic[T]):
+class Request[T]:
     """An API request whose response has a known type.
 
     `kind` names the type in `objects` of the response or of its items, so that the type is imported only on use.

@@ -161,7 +161,7 @@ class CallOutput:
                 chunks = position.new_bytes(takewhile(lambda _: not self._is_closed, frames))
                 yield from map(decoder.decode, live_lines(chunks))
                 break
-            except (SystemFailure, NotFound):  # a node whose agent is restarting is not found
+            except SystemFailure, NotFound:  # a node whose agent is restarting is not found
                 if is_last_try:
                     raise
                 self._over.wait(PAUSE_SECONDS)

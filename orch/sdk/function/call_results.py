@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable, Iterator
-from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar, cast, overload
+from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast, overload
 
 from orch.model.errors import BadRequest
 from orch.sdk.client.sync_client import Client
@@ -24,7 +24,7 @@ else:
 T = TypeVar("T")
 
 
-class CallResults(ABC, Generic[R]):
+class CallResults[R](ABC):
     """The values of a function's calls."""
 
     client: Client

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Coroutine, Iterable
-from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar, Unpack, cast, overload
+from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar, Unpack, cast, overload
 
 from orch.formats.decorated import RecognizedFunction
 from orch.model.values import DEFAULT_PARALLEL
@@ -29,7 +29,7 @@ R = TypeVar("R")
 T = TypeVar("T")
 
 
-class Function(RecognizedFunction, Generic[P, R]):
+class Function[**P, R](RecognizedFunction):
     """A function that can run on the cluster. Calling it directly runs it here."""
 
     def __init__(self, function: Callable[P, R], settings: FunctionSettings, owner: Owner | None = None) -> None:
@@ -88,11 +88,13 @@ def _checked(settings: FunctionSettings) -> FunctionSettings:
 
 
 @overload
-def function(
+def function[R](
     target: Callable[..., R], /, *, setup: Callable[[], Any], **settings: Unpack[CallSettings]
 ) -> Function[..., R]: ...
 @overload
-def function(target: Callable[P, R], /, *, setup: None = None, **settings: Unpack[CallSettings]) -> Function[P, R]: ...
+def function[**P, R](
+    target: Callable[P, R], /, *, setup: None = None, **settings: Unpack[CallSettings]
+) -> Function[P, R]: ...
 @overload
 def function(
     *, setup: Callable[[], Any], **settings: Unpack[CallSettings]

@@ -50,7 +50,7 @@ def read_lines(client: Client, source: Source, kind: str, *, into: set[Source], 
         yield (line if ends is LINE_END else line.lstrip(b"\r")).decode("utf-8", "replace")
 
 
-def follow_logs(
+def follow_logs[AnyStr: (bytes, str)](
     list_sources: Callable[[], tuple[dict[Source, str], bool]],
     read: Callable[[Source], Iterator[AnyStr]],
     ended: Event | None = None,

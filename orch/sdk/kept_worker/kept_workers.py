@@ -133,7 +133,7 @@ def _add_call(job: JobHandle, arguments: bytes) -> int | None:
         head = _store(job, key, arguments)
     except NotFound:  # the job was garbage-collected
         return None
-    except (UserError, KeyboardInterrupt):
+    except UserError, KeyboardInterrupt:
         _discard(job, key)
         raise
     position = _send(job, key, head)

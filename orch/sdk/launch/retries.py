@@ -10,21 +10,19 @@ import math
 import threading
 import time
 from collections.abc import Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from orch.model.error_codes import ErrorCode
 from orch.model.errors import DiskFull, SystemFailure
 from orch.sdk.client.base import BUSY_SECONDS
 from orch.sdk.launch import threads
 
-T = TypeVar("T")
-
 RETRY_SECONDS: Final = 15.0
 PAUSE_SECONDS: Final = 0.25
 NO_DEADLINE: Final = math.inf
 
 
-def patiently(
+def patiently[T](
     request: Callable[[], T],
     deadline: float | None = None,
     *,

@@ -11,11 +11,9 @@ import queue
 import threading
 from collections.abc import AsyncGenerator, Callable, Iterable
 from contextlib import aclosing, suppress
-from typing import Final, TypeVar
+from typing import Final
 
 from orch.model.errors import UserError
-
-T = TypeVar("T")
 
 _cancelled: Final[contextvars.ContextVar[threading.Event | None]] = contextvars.ContextVar("cancelled", default=None)
 
@@ -31,7 +29,7 @@ def checker() -> Callable[[], None]:
     return check
 
 
-async def iterate(items: Callable[[], Iterable[T]]) -> AsyncGenerator[T, None]:
+async def iterate[T](items: Callable[[], Iterable[T]]) -> AsyncGenerator[T]:
     """The items of a blocking iterator, each computed when it is asked for."""
     import asyncio  # slow, and a blocking program does without
 
@@ -66,7 +64,7 @@ async def iterate(items: Callable[[], Iterable[T]]) -> AsyncGenerator[T, None]:
         wanted.put(False)
 
 
-async def run(wait: Callable[[], T]) -> T:
+async def run[T](wait: Callable[[], T]) -> T:
     """The value of a blocking call."""
     async with aclosing(iterate(lambda: [wait()])) as values:
         return await anext(values)

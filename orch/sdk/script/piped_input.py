@@ -88,7 +88,7 @@ class PipedInput:
         try:
             self._descriptor = sys.stdin.fileno()
             self._mode = os.fstat(self._descriptor).st_mode
-        except (AttributeError, OSError, ValueError):  # closed
+        except AttributeError, OSError, ValueError:  # closed
             return
         self._is_inherited = not reads_all and is_input_of_parent(self._descriptor)
         if stat.S_ISREG(self._mode):

@@ -357,7 +357,7 @@ class HistoryKeeper:
                 page = await read(page.cursor)
                 failures |= {one.call: one for one in page.outcomes if one.is_error}
                 size = sum(len(one.head) for one in failures.values())
-        except (UserError, DataLost):  # the job is no function run, or its call log is gone
+        except UserError, DataLost:  # the job is no function run, or its call log is gone
             return None
         return replace(
             page, outcomes=tuple(failures.values()), cursor="", has_more=False, claimed=0, trouble="", is_idle=False

@@ -48,7 +48,7 @@ def read_credentials(settings: Mapping[str, object]) -> Credentials | None:
         is_pair = load_pem_private_key(key, None).public_key() == certificate.public_key()
     except PathHangs as error:
         raise UserError(f'the TLS files of region "{region}" are unreadable: {error}') from None
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         is_pair = False
     if not is_pair:
         raise UserError(f'the TLS files of region "{region}" are unreadable or invalid: see the server log')

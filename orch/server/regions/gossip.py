@@ -151,5 +151,5 @@ class Peer:
             if str(cause) != self.cause:
                 log.error('cannot connect to region "%s": %s', self.name, cause)
             self.cause = str(cause)
-        except (OrchError, TimeoutError):
+        except OrchError, TimeoutError:
             self.cause = ""

@@ -125,7 +125,7 @@ def _hello(address: str, response: bytes, *, has_tls: bool) -> Hello:
         raise UserError(f"{address} uses TLS and this region does not: enable TLS in both regions")
     try:
         hello = msgspec.json.decode(body, type=Hello)
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError, UnicodeDecodeError:
         hello = Hello()
     if status != b"200" or not hello.region:
         raise UserError(

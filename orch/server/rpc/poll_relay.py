@@ -210,7 +210,7 @@ class PollRelay:
         try:
             async with asyncio.timeout(BATCH_SECONDS):
                 heard = await self._router.call(RELAY_HEARTBEATS, tuple(map(self._heartbeat, batch)))
-        except (OrchError, TimeoutError):
+        except OrchError, TimeoutError:
             self._give_up(batch)
             return
         for position in heard.unsure:
@@ -267,7 +267,7 @@ class PollRelay:
         try:
             async with asyncio.timeout(WATCH_SECONDS):
                 changes = await self._router.call(WATCH_NODES, request)
-        except (OrchError, TimeoutError):
+        except OrchError, TimeoutError:
             return False
         self._apply(changes)
         return True

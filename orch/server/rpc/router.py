@@ -139,7 +139,7 @@ class Router:
                     raise NoLeader
                 forwarded = Forwarded(method=method.name, payload=payload, hops=hops + 1)
                 return await self._forward(leader, forwarded, work)
-            except (NoLeader, Timeout):
+            except NoLeader, Timeout:
                 is_over = asyncio.get_running_loop().time() > deadline
                 if is_over or hops > 0 or method is not EXECUTE or not EXECUTE.decode_request(payload).request_id:
                     raise

@@ -98,7 +98,7 @@ class Gateway:
         try:
             self._slots.take(connection, Owner())
             threading.Thread(target=self._serve, args=(connection, received), name="orch-chunk", daemon=True).start()
-        except (OverShare, RuntimeError):  # the latter: out of threads
+        except OverShare, RuntimeError:  # the latter: out of threads
             self._slots.release(connection)
             self._connections.discard(connection)
             connection.close()

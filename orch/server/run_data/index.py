@@ -154,7 +154,7 @@ class ChunkIndex:
         """An index object from the store; empty if the store has lost or deleted that object."""
         try:
             return chunks.decode(segment.digest, await self._get(segment.index_key)) or b""
-        except (DataLost, NotFound):
+        except DataLost, NotFound:
             return b""
         except Unavailable:
             is_foreign = segment.restore_index and segment.is_in_bucket and not self._has_bucket

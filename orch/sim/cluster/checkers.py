@@ -419,6 +419,6 @@ class Complaints(logging.Handler):
         self.found: list[str] = []
 
     def emit(self, record: logging.LogRecord) -> None:
-        if record.exc_info is not None and record.exc_info[1] is not None:
+        if record.exc_info and record.exc_info[1] is not None:
             error = record.exc_info[1]
             self.found.append(f"{record.name}: {record.getMessage()}: {type(error).__name__}: {error}")

@@ -66,7 +66,7 @@ class Floods:
             self.outcomes[owner.namespace, "rejected"] += 1
             self._cluster.probes["write rejected"] += 1
             self._rejected.append(path)
-        except (OrchError, TimeoutError):
+        except OrchError, TimeoutError:
             self.outcomes[owner.namespace, "failed"] += 1
         finally:
             if seat is not None:

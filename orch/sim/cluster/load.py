@@ -213,7 +213,7 @@ class Users:
                 self.tokens[token] = True
                 if self._rng.random() < 0.5:
                     return  # otherwise retry, as if the response was lost
-            except (NoLeader, Timeout):
+            except NoLeader, Timeout:
                 await asyncio.sleep(1.0)
             except OrchError:
                 return  # there is no such job yet
@@ -258,7 +258,7 @@ class Users:
     async def _quietly(self, servers: Servers, operation: str, **arguments: Any) -> None:
         try:
             await self._ask(servers, operation, **arguments)
-        except (NoLeader, Timeout):
+        except NoLeader, Timeout:
             raise
         except OrchError:
             return  # for example, the job does not exist

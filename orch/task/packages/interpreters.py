@@ -11,6 +11,8 @@ from .versions import allows, numbers, shown
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from .pins import PythonRequest
 
 INTERPRETERS = "ORCH_PYTHON_INTERPRETERS"
@@ -39,7 +41,7 @@ def choose(request: PythonRequest, local: str) -> str:
     sys.exit(unavailable(request, "this task has only " + ", ".join(sorted(installed, key=numbers))))
 
 
-def downloads_allowed(variables: dict[str, str]) -> bool:
+def downloads_allowed(variables: Mapping[str, str]) -> bool:
     return variables.get("UV_PYTHON_DOWNLOADS") not in ("never", "false", "0")
 
 

@@ -57,7 +57,7 @@ def run_all(command: Sequence[str], environments: Sequence[Mapping[str, str]], c
         # An exiting interpreter drops its handlers, and a late signal would turn the program's clean exit into a kill.
         atexit.register(signal.signal, getattr(signal, name), signal.SIG_IGN)
     try:
-        for variables, stdin in zip(environments, inputs):  # noqa: B905  # an image may have Python 3.9
+        for variables, stdin in zip(environments, inputs):  # an image may have Python 3.9
             pipe = subprocess.PIPE if variables.get("WORLD_SIZE", "1") != "1" else None
             children.append(child := subprocess.Popen(command, env=variables, stdin=stdin, stdout=pipe, stderr=pipe))
             for source, target in ((child.stdout, sys.stdout), (child.stderr, sys.stderr)):

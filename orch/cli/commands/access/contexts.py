@@ -154,7 +154,7 @@ def _check_with_cluster(call: Call, context: Context, source: str) -> None:
         client.timeout = CHECK_SECONDS
         try:
             api.get_acl_token_self().send(client)
-        except (Forbidden, NotFound):
+        except Forbidden, NotFound:
             raise Failure(f"Error: the invitation {source} was revoked: ask for a new invitation") from None
         except OrchError as error:
             call.warn(f"Warning: cannot check the invitation with its cluster: {error}")

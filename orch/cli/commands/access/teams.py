@@ -13,7 +13,7 @@ from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from orch.cli.command import DRY_RUN, Call, command, option, switch
 from orch.cli.display.tables import job_list
@@ -33,8 +33,6 @@ from orch.sdk.client.base import Caller
 from orch.sdk.client.contexts import Context, Contexts
 from orch.sdk.client.request import Request
 from orch.task.pasting import shell_word
-
-T = TypeVar("T")
 
 NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9-]{0,99}")
 MAX_MEMBER_LENGTH: Final = 128
@@ -195,7 +193,7 @@ def _apply(call: Call, steps: Sequence[Step], report: Callable[[str], None]) -> 
     return responses
 
 
-def _find(call: Call, request: Request[T]) -> T | None:
+def _find[T](call: Call, request: Request[T]) -> T | None:
     try:
         return call.send(request)
     except NotFound:

@@ -153,7 +153,7 @@ def _signing_key(name: str) -> Any:
         return load_pem_private_key(Path(name).read_bytes(), None)
     except OSError as error:
         raise Failure(f"Error: cannot read the CA key {name}: {(error.strerror or '').lower()}") from None
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         raise Failure(f"Error: the CA key {name} is not an unencrypted PEM key") from None
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Sequence
-from typing import TypeVar
 from urllib.parse import quote
 
 from orch.cli.command import VERBOSE, Call, command, option, switch
@@ -16,8 +15,6 @@ from orch.model import responses
 from orch.model.errors import OrchError
 from orch.sdk.client import api
 from orch.sdk.client.request import Request, at
-
-T = TypeVar("T")
 
 
 @command(
@@ -54,7 +51,7 @@ def _file(verb: str, alloc_id: str, wanted: str) -> str:
     return f"{at('client', 'fs', verb, alloc_id)}?path={quote(wanted, safe='')}"
 
 
-def _send(call: Call, request: Request[T]) -> T:
+def _send[T](call: Call, request: Request[T]) -> T:
     try:
         return call.send(request)
     except OrchError as error:

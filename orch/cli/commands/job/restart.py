@@ -6,7 +6,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from orch.cli.command import VERBOSE, Call, command, option, switch
 from orch.cli.commands.node.drain import duration_of
@@ -21,8 +21,6 @@ from orch.model import responses
 from orch.model.errors import OrchError, UserError
 from orch.sdk.client import api
 from orch.sdk.client.request import Request
-
-T = TypeVar("T")
 
 OUTAGE: Final = 60.0
 """Seconds for which the servers may be unavailable, as during an election, while the command waits."""
@@ -168,7 +166,7 @@ def _pause(call: Call) -> None:
     time.sleep(duration_of(call, "batch-wait") / 10**9)
 
 
-def _read(call: Call, request: Request[T], index: int = 0) -> tuple[T, int]:
+def _read[T](call: Call, request: Request[T], index: int = 0) -> tuple[T, int]:
     """A blocking query that outlasts the loss of a leader; returns the data and its index."""
     deadline = time.monotonic() + OUTAGE
     while True:

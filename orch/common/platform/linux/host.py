@@ -40,7 +40,7 @@ def _smbios_mhz(root: Path) -> int:
     """The first processor's speed at boot, or else its maximum. Virtual Arm machines report no other speed."""
     try:
         maximum, current = struct.unpack_from("<HH", (root / "sys/firmware/dmi/entries/4-0/raw").read_bytes(), 0x14)
-    except (OSError, struct.error):
+    except OSError, struct.error:
         return 0
     return int(current or maximum)
 

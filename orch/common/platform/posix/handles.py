@@ -79,7 +79,7 @@ class Handle:
             return
         try:
             os.chmod(self._entry[0], mode, dir_fd=self.fd, follow_symlinks=False)
-        except (NotImplementedError, ValueError):  # a symlink has taken the file's place
+        except NotImplementedError, ValueError:  # a symlink has taken the file's place
             raise OSError(errno.ELOOP, os.strerror(errno.ELOOP), self._entry[0]) from None
 
     def chown(self, owner: Owner) -> None:

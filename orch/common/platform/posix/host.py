@@ -31,7 +31,7 @@ def cpu_mhz(root: Path) -> int:
     """MHz per core; 0 if that is unknown."""
     with contextlib.suppress(Exception):  # psutil fails in several ways on Apple processors and in virtual machines
         found = psutil.cpu_freq()
-        mhz = int(found.max or found.current)
+        mhz = int(found.max or found.current) if found else 0
         return mhz if mhz >= 100 else 0  # on some Apple processors psutil reports GHz
     return 0
 

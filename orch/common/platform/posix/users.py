@@ -29,7 +29,7 @@ def find(user: str) -> User | None:
         return account._replace(gid=mapped.gid, groups=mapped.groups)
     try:
         found = pwd.getpwuid(int(user)) if user.isdecimal() else pwd.getpwnam(user)
-    except (KeyError, ValueError, OverflowError):
+    except KeyError, ValueError, OverflowError:
         return None
     return User(found.pw_name, found.pw_uid, found.pw_gid, found.pw_dir)
 

@@ -91,7 +91,7 @@ class Handle:
             return None
         try:
             target = os.readlink(self.at(self._entry[0]))
-        except (OSError, ValueError):
+        except OSError, ValueError:
             raise OSError(errno.ELOOP, "a kind of link that cannot be followed", self._entry[0]) from None
         return target.replace(LITERAL_SHARE, "\\\\").removeprefix(LITERAL).replace("\\", "/")
 

@@ -104,6 +104,6 @@ def parse_float(text: str) -> float | None:
         if _HEX_FLOAT.fullmatch(text):
             return float.fromhex(text)
         value = float(text) if _FLOAT.fullmatch(text) else None
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
     return None if value is not None and abs(value) == float("inf") else value

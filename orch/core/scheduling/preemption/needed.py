@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
-def needed_among(candidates: list[T], ended: list[T], suffices: Callable[[list[T]], bool]) -> list[T]:
+def needed_among[T](candidates: list[T], ended: list[T], suffices: Callable[[list[T]], bool]) -> list[T]:
     """The candidates that must end besides `ended`, given that all together suffice. Earlier candidates go first."""
     if ended and suffices(ended):
         return []

@@ -209,7 +209,8 @@ def follow_jobs(command: Command, view: Snapshot, start: int, *, into: Tables) -
         return
     for table, key, before, after in into.journal.changes[start:]:
         if table is into.jobs and before is None:
-            for record in view.data_records((*key, 0)):
+            namespace, job_id = key
+            for record in view.data_records((namespace, job_id, 0)):
                 if not release_in(record.name):
                     _change(record, replace(record, job_index=after.create_index), view, into=into)
         elif table is into.kept_version or (table is into.job_version and after and after[0].type == SERVICE):

@@ -3,18 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Hashable, Iterator, Sequence
-from typing import Generic, TypeVar, final
+from typing import final
 from weakref import ref
-
-K = TypeVar("K", bound=Hashable)
-R = TypeVar("R")
 
 FEW = 1_000
 """Deleted keys are not compacted below this number."""
 
 
 @final
-class Hold(Generic[K, R]):
+class Hold[K: Hashable, R]:
     """A table's rows at one moment, readable from another thread.
 
     Creating a hold copies nothing. Before a row's first change, the table saves the old row here. A reader that reads
@@ -44,7 +41,7 @@ class Hold(Generic[K, R]):
 
 
 @final
-class KeyLog(Generic[K, R]):
+class KeyLog[K: Hashable, R]:
     """A table's keys in insertion order, and its active holds."""
 
     __slots__ = ("_gone", "_holds", "_keys", "_rows")

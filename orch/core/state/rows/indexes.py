@@ -5,14 +5,10 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterator, Sequence
 from itertools import repeat
-from typing import Any, Generic, Protocol, TypeVar, final
-
-K = TypeVar("K", bound=Hashable)
-R = TypeVar("R")
-V = TypeVar("V", bound=Hashable)
+from typing import Any, Protocol, final
 
 
-class Rows(Generic[K, R]):
+class Rows[K: Hashable, R]:
     """Records by key, in insertion order. `modified` is the log index of the last write."""
 
     __slots__ = ("modified", "name", "rows")
@@ -43,7 +39,7 @@ class Follower(Protocol):
 
 
 @final
-class Index(Generic[V, K, R]):
+class Index[V: Hashable, K: Hashable, R]:
     """Indexes a table's records by a derived value; records with an empty value are left out."""
 
     __slots__ = ("_keys", "_modified", "_of", "_table")
@@ -141,7 +137,7 @@ class Index(Generic[V, K, R]):
 
 
 @final
-class MultiIndex(Generic[V, K, R]):
+class MultiIndex[V: Hashable, K: Hashable, R]:
     """Indexes a table's records by each of several derived values."""
 
     __slots__ = ("_keys", "_of", "_table")
@@ -194,7 +190,7 @@ class MultiIndex(Generic[V, K, R]):
 
 
 @final
-class ValueCounter(Generic[V, K, R]):
+class ValueCounter[V: Hashable, K: Hashable, R]:
     """Counts a table's matching records by value."""
 
     __slots__ = ("_counts", "_counts_in", "_of", "_table")
@@ -254,7 +250,7 @@ class ValueCounter(Generic[V, K, R]):
         assert self._counts == self._recount(), f"a counter of table {self._table.name} differs from its rows"
 
 
-class ValueSum(Generic[V, K, R]):
+class ValueSum[V: Hashable, K: Hashable, R]:
     """Adds up an amount of a table's records by value. A record whose value is None is left out."""
 
     __slots__ = ("_amount", "_of", "_sums", "_table")

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec.structs import replace
 
-S = TypeVar("S", bound=Any)
 
-
-def stamped(record: S, existing: S | None, index: int) -> S:
+def stamped[S: Any](record: S, existing: S | None, index: int) -> S:
     """The record as written at `index`, replacing `existing`.
 
     A built-in record has no index until it is written to the log.

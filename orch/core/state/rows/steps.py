@@ -6,7 +6,6 @@ from collections.abc import Callable, Generator, Iterable, Iterator
 from typing import Final, TypeAlias, TypeVar
 
 T = TypeVar("T")
-R = TypeVar("R")
 
 Steps: TypeAlias = Generator[None, None, T]
 """Yields after each step, and returns the result."""
@@ -14,13 +13,13 @@ STEP: Final = 1_000
 """Records that a scan handles before other requests may run."""
 
 
-def batches(items: Iterable[T]) -> Iterator[tuple[T, ...]]:
+def batches[T](items: Iterable[T]) -> Iterator[tuple[T, ...]]:
     """The items in batches of `STEP`. They are copied first, because the state can change between two batches."""
     copied = tuple(items)
     return (copied[start : start + STEP] for start in range(0, len(copied), STEP))
 
 
-def in_steps(items: Iterable[T], convert: Callable[[T], R | None]) -> Steps[list[R]]:
+def in_steps[T, R](items: Iterable[T], convert: Callable[[T], R | None]) -> Steps[list[R]]:
     """The results that are not None, with one step for each item. The items are copied first."""
     found = []
     for item in tuple(items):
@@ -30,7 +29,7 @@ def in_steps(items: Iterable[T], convert: Callable[[T], R | None]) -> Steps[list
     return found
 
 
-def finish(steps: Steps[T]) -> T:
+def finish[T](steps: Steps[T]) -> T:
     """Run all steps without a pause, and return the result."""
     while True:
         try:

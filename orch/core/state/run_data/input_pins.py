@@ -113,7 +113,7 @@ def next_pin(state: Snapshot, template: Job, ref: DataRef) -> int:
     """The number of the version that the template's next child would read; 0 if no such version exists."""
     try:
         pin = _pin_name(state, template, ref)
-    except (BadRequest, NotFound):
+    except BadRequest, NotFound:
         return 0
     return pin.number if isinstance(pin, DataRef) else 0
 

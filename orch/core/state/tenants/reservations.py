@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
-from typing import TypeAlias, TypeVar, final
+from typing import TypeAlias, final
 
 from orch.core.state.rows.indexes import Index, Rows
 from orch.model.allocs.alloc import Allocation
@@ -29,7 +29,6 @@ from orch.model.tenants.quota import (
     scale_of,
 )
 
-K = TypeVar("K")
 JobKey: TypeAlias = tuple[str, str]
 
 
@@ -240,7 +239,7 @@ class PurgedAllocs:
         assert known == self._table.rows, "the purged allocations differ from their table"
 
 
-def _add(key: K, amounts: Amounts, times: int, *, into: dict[K, dict[str, int]]) -> None:
+def _add[K](key: K, amounts: Amounts, times: int, *, into: dict[K, dict[str, int]]) -> None:
     add_amounts(amounts, times, into=into.setdefault(key, {}))
     if not into[key]:
         del into[key]

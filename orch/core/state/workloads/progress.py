@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Sequence
-from typing import Final, TypeVar, final
+from typing import Final, final
 
 from orch.core.state.rows.indexes import Index
 from orch.model.allocs.alloc import COMPLETE, FAILED, PENDING, RUN, RUNNING, Allocation, DesiredTransition
@@ -17,7 +17,6 @@ from orch.model.allocs.reschedule import next_time
 from orch.model.jobs.job import Job
 
 JobKey = tuple[str, str]
-K = TypeVar("K", bound=Hashable)
 
 _UNMARKED: Final = (DesiredTransition(), DesiredTransition(dismissed=True))
 
@@ -59,7 +58,7 @@ def _is_spent(alloc: Allocation, job: Job) -> bool:
     return alloc.is_server_terminal and alloc.is_client_terminal and not may_reconnect
 
 
-def _count(key: K, step: int, *, into: Counter[K]) -> None:
+def _count[K: Hashable](key: K, step: int, *, into: Counter[K]) -> None:
     into[key] += step
     if not into[key]:
         del into[key]

@@ -48,7 +48,7 @@ def real(text: str) -> float | None:
 def _finite(read: object) -> float | None:
     try:
         value = read()  # type: ignore[operator]
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
     return value if math.isfinite(value) else None
 

@@ -167,7 +167,7 @@ def parse_moment(layout: str, text: str) -> Struct:
         raise expected(layout[place:])
     try:
         return _made(found)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise reject("there is no such date") from None
 
 

@@ -64,7 +64,7 @@ def untitle(text: str) -> str:
 
 def swap_case(text: str) -> str:
     """Swap upper and lower case, except that a word never starts in lower case."""
-    return "".join(map(_swapped, text, f" {text}"))
+    return "".join(map(_swapped, text, f" {text}", strict=False))
 
 
 def _swapped(char: str, previous: str) -> str:

@@ -51,7 +51,7 @@ def evaluate(expression: n.Expression, scope: Scope, *, into: Diagnostics) -> Va
     """The value of an expression. Errors go into the diagnostics, and the value is then `UNKNOWN`."""
     try:
         return _value(expression, scope, into=into)
-    except (RecursionError, TooDeep):
+    except RecursionError, TooDeep:
         detail = f"This value is nested too deeply; {MAX_NESTING} levels are allowed."
         into.error("Nested too deeply", detail, expression.range)
         return UNKNOWN

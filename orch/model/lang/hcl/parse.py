@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeVar
 
 from orch.model.lang.hcl import syntax_errors as e
 from orch.model.lang.hcl import tokens as t
@@ -18,7 +17,6 @@ from orch.model.lang.hcl.parse_templates import template
 from orch.model.lang.hcl.source import Source
 from orch.model.lang.hcl.tree import Body, Expression, Unparsable
 
-T = TypeVar("T")
 Problems = tuple[Diagnostic, ...]
 
 
@@ -66,7 +64,9 @@ def _cursor(source: Source, diagnostics: Diagnostics, *, is_template: bool = Fal
     return Cursor(tokens, diagnostics)
 
 
-def _parse(source: Source, read: Callable[[Diagnostics], T], placeholder: Callable[[Range], T]) -> tuple[T, Problems]:
+def _parse[T](
+    source: Source, read: Callable[[Diagnostics], T], placeholder: Callable[[Range], T]
+) -> tuple[T, Problems]:
     """The tree and its problems. An error that ends the parse leaves a placeholder."""
     diagnostics = Diagnostics()
     try:

@@ -7,14 +7,11 @@ fields. The comparison rules for each block type are in a table (`blocks.py`).
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TypeVar
 
 from orch.model.errors import UserError
 from orch.model.jobs.job import Job, Task, TaskGroup
 from orch.model.spec.diffs.blocks import as_text, compare_parts, flat
 from orch.model.spec.diffs.tree import EDITED, NONE, JobDiff, TaskDiff, TaskGroupDiff, change_type, field_diffs
-
-Named = TypeVar("Named", TaskGroup, Task)
 
 
 def job_diff(old: Job | None, new: Job | None, contextual: bool = False) -> JobDiff:
@@ -40,7 +37,9 @@ def job_diff(old: Job | None, new: Job | None, contextual: bool = False) -> JobD
     return JobDiff(type=kind, id=job.id, fields=fields, objects=objects, task_groups=groups)
 
 
-def _paired(old: Iterable[Named], new: Iterable[Named]) -> list[tuple[Named | None, Named | None]]:
+def _paired[Named: (TaskGroup, Task)](
+    old: Iterable[Named], new: Iterable[Named]
+) -> list[tuple[Named | None, Named | None]]:
     """Pair old and new blocks by name, sorted by name."""
     before, after = {one.name: one for one in old}, {one.name: one for one in new}
     return [(before.get(name), after.get(name)) for name in sorted(before.keys() | after.keys())]

@@ -123,7 +123,7 @@ def api_document(source: bytes) -> dict[str, Any] | None:
         return None
     try:
         document = json.loads(source)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None  # the HCL parser reports the error with its position
     job = document.get("Job", document) if isinstance(document, dict) else None
     return job if isinstance(job, dict) and "TaskGroups" in job else None

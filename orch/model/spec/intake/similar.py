@@ -71,7 +71,7 @@ def _shape_of(document: Any) -> bytes | None:
             if type(shape.get(key)) is str:
                 shape[key] = _ANY_VALUE
         return msgspec.msgpack.encode(shape)
-    except (_NotShared, TypeError, ValueError, OverflowError, RecursionError):  # `prepare` explains bad input
+    except _NotShared, TypeError, ValueError, OverflowError, RecursionError:  # `prepare` explains bad input
         return None
 
 
@@ -132,13 +132,13 @@ def _is_plain(value: object) -> bool:
 
 def _with_values(job: Job, document: Json) -> Job:
     """The prepared job with the ID, name and plain values of a similar document."""
-    groups = tuple(map(_group_with_values, job.task_groups, document["TaskGroups"]))
+    groups = tuple(map(_group_with_values, job.task_groups, document["TaskGroups"], strict=True))
     name = document["ID"] if document.get("Name") is None else document["Name"]
     return job.changed(id=document["ID"], name=name, task_groups=groups, **_maps(document, meta="Meta"))
 
 
 def _group_with_values(group: TaskGroup, document: Json) -> TaskGroup:
-    tasks = tuple(map(_task_with_values, group.tasks, document["Tasks"]))
+    tasks = tuple(map(_task_with_values, group.tasks, document["Tasks"], strict=True))
     return group.changed(tasks=tasks, **_maps(document, meta="Meta"))
 
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from orch.model.document import Document
 from orch.model.jobs import service as sv
@@ -16,7 +16,6 @@ from orch.model.values import NIL_MAP, FrozenMap
 
 Replace = Callable[[str], str]
 """Returns a string with its references replaced."""
-D = TypeVar("D", bound=Document)
 
 _REFERENCE: Final = re.compile(r"\$\{([a-zA-Z0-9_\-.]+)\}")
 
@@ -36,7 +35,7 @@ def replace(text: str, *values: Mapping[str, str]) -> str:
     return _REFERENCE.sub(value_of, text) if "${" in text else text
 
 
-def fill(document: D, replace_in: Replace) -> D:
+def fill[D: Document](document: D, replace_in: Replace) -> D:
     """A block of a job, with the references in all its strings, map keys and nested blocks replaced."""
     changes: dict[str, object] = {}
     for name in type(document).model_fields.keys() - VERBATIM.get(type(document), frozenset()):

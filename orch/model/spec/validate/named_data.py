@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from posixpath import normpath
-from typing import Final, TypeVar
+from typing import Final
 
 from orch.model.errors import BadRequest
 from orch.model.jobs.job import BATCH, Job, Task
@@ -14,7 +14,6 @@ from orch.model.runs.kinds import has_items, is_array
 from orch.model.spec.faults import Faults
 
 MAX_ENTRIES: Final = 64
-T = TypeVar("T", Input, Publish)
 
 
 def check_named_data(task: Task, job: Job, *, into: Faults) -> None:
@@ -54,7 +53,9 @@ def _check_publisher(task: Task, job: Job, published: Sequence[Publish], *, into
         into.add(f"publish: the job publishes {quoted(name)} twice", "Orch.Publish")
 
 
-def _parsed(parse: Callable[[str], T], field: str, texts: Sequence[str], top: str, *, into: Faults) -> Iterator[T]:
+def _parsed[T: (Input, Publish)](
+    parse: Callable[[str], T], field: str, texts: Sequence[str], top: str, *, into: Faults
+) -> Iterator[T]:
     """The valid entries, whose paths are below `top`."""
     if len(texts) > MAX_ENTRIES:
         into.add(f"{field.lower()} has {len(texts)} entries; the limit is {MAX_ENTRIES}", f"Orch.{field}")

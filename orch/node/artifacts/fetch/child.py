@@ -97,7 +97,7 @@ def _messages(output: IO[bytes]) -> Iterator[Message]:
         for line in lines:
             try:
                 yield cast(Message, dict(json.loads(line)))
-            except (ValueError, TypeError):  # a traceback: keep the exception's type, since its text may quote the URL
+            except ValueError, TypeError:  # a traceback: keep the exception's type, since its text may quote the URL
                 yield {"other": line.decode(errors="replace").partition(":")[0][:100]}
 
 

@@ -41,7 +41,7 @@ class GCSGetter:
         self._certificates = buckets.trusted_certificates(self._environment)
         try:
             self._account = _read_account(self._environment.get(KEY_VARIABLE, ""))
-        except (OSError, ValueError, LookupError, TypeError):
+        except OSError, ValueError, LookupError, TypeError:
             raise FetchFailed(
                 f"{KEY_VARIABLE} must name a readable service_account key, or an external_account with a token file"
             ) from None
@@ -115,7 +115,7 @@ class GCSGetter:
         url = f"http://{host}/computeMetadata/v1/instance/service-accounts/default/token"
         try:
             return _credential(self._web.text(url, {"Metadata-Flavor": "Google"}, probe=METADATA_TIMEOUT))
-        except (FetchFailed, ValueError, LookupError):
+        except FetchFailed, ValueError, LookupError:
             return None
 
 

@@ -122,7 +122,7 @@ def _ssh_command(key: str, home: Path, host_keys: bytes, *, insecure: bool) -> s
     if key:
         try:
             text = base64.b64decode("".join(key.replace(" ", "+").split()), validate=True).decode()
-        except (binascii.Error, ValueError):
+        except binascii.Error, ValueError:
             raise FetchFailed("the option sshkey must be a base64-encoded private key") from None
         _write_private(home / "ssh-key", text.rstrip("\n") + "\n")
         options += ["IdentitiesOnly=yes", f'IdentityFile="{home}/ssh-key"']

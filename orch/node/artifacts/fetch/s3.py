@@ -133,7 +133,7 @@ class S3Getter:
             headers = {"X-aws-ec2-metadata-token": token}
             role = request("meta-data/iam/security-credentials/", "GET", headers).split()[0]
             return _from_json(request(f"meta-data/iam/security-credentials/{role}", "GET", headers))
-        except (FetchFailed, ValueError, LookupError):
+        except FetchFailed, ValueError, LookupError:
             return None
 
 

@@ -10,7 +10,7 @@ import time
 import urllib.request
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import IO, Final, TypeVar, final
+from typing import IO, Final, final
 from urllib.parse import unquote, urljoin, urlsplit
 
 import urllib3
@@ -32,8 +32,6 @@ RETRIED_STATUSES: Final = frozenset({408, 429, 500, 502, 503, 504})
 PUBLIC_HEADERS: Final = frozenset({"accept", "accept-encoding", "user-agent", "range", "if-range"})
 """The only headers that are sent to another origin. Any other header may be a credential, such as `Private-Token`."""
 
-T = TypeVar("T")
-
 
 class Transient(FetchFailed):
     """A failure that another attempt may not repeat. `delay` is the server's Retry-After in seconds."""
@@ -43,7 +41,7 @@ class Transient(FetchFailed):
         self.delay = delay
 
 
-def with_retries(attempt: Callable[[], T], position: Callable[[], int] = lambda: 0) -> T:
+def with_retries[T](attempt: Callable[[], T], position: Callable[[], int] = lambda: 0) -> T:
     """Repeat after transient failures. An attempt that gets further than all earlier ones resets the backoff."""
     failures = furthest = 0
     while True:

@@ -129,7 +129,7 @@ class Writer:
         parent, name = self._cursor.parent(path)
         try:
             return parent.open(name, _NEW)
-        except (FileExistsError, PermissionError):  # Windows reports a directory as the latter
+        except FileExistsError, PermissionError:  # Windows reports a directory as the latter
             self._clear(path)
             return parent.open(name, _NEW)
 

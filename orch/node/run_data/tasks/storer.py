@@ -312,7 +312,7 @@ class Storer:
                     if isinstance(error, FileChanged) and error.path in undeclared.kept:
                         undeclared = undeclared.reduced()
                     transfer.pause(TIMING.quick_poll)
-                except (BadRequest, SystemFailure, OSError):  # edits that cannot be stored must not cost the outputs
+                except BadRequest, SystemFailure, OSError:  # edits that cannot be stored must not cost the outputs
                     if not (tries_left and has_edits):
                         raise
                     undeclared = undeclared.reduced()

@@ -117,7 +117,7 @@ class Program:
                 return connection is not None and await self._passes(probe, connection), False
         except TimeoutError:
             return False, connection is not None
-        except (OSError, EOFError, asyncio.LimitOverrunError):
+        except OSError, EOFError, asyncio.LimitOverrunError:
             return False, False
 
     async def _passes(self, probe: Probe, connection: socket.socket) -> bool:

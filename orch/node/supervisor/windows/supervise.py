@@ -138,7 +138,7 @@ class Supervisor:
         connection.settimeout(REQUEST_TIMEOUT)
         try:
             received = receive(connection)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             received = None
         if received is None:
             connection.close()
@@ -208,7 +208,7 @@ class _Command:
                 copies.callback(_winapi.CloseHandle, handle)
             try:
                 self._process = self._spawn(spec, [task, self._job], ends)
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 self._release()
                 raise
 
@@ -230,7 +230,7 @@ class _Command:
                 received = receive(connection)
             except TimeoutError:
                 continue
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 received = None
             with self._lock, contextlib.suppress(OSError):
                 if self._has_exited:

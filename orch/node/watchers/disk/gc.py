@@ -239,7 +239,7 @@ class Collector:
     def _in_pool(self, work: Callable[[AllocRunner], T], runners: list[AllocRunner]) -> list[T]:
         try:
             return list(self._pool.map(work, runners))
-        except (CancelledError, RuntimeError):  # the agent is shutting down
+        except CancelledError, RuntimeError:  # the agent is shutting down
             return []
 
 

@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -32,7 +32,6 @@ from orch.task.pasting import shell_command
 
 log: Final = logging.getLogger("orch.sdk")
 
-T = TypeVar("T")
 
 TRIES: Final = 3
 
@@ -255,7 +254,7 @@ def age_note(client: Client, job: JobKey, stored: Stored) -> str:
     return ""
 
 
-def _with_stored(
+def _with_stored[T](
     client: Client, job: JobKey, use: Callable[[Remote, Stored], T], outage_seconds: float, generation: str
 ) -> T:
     """Starts again if a running task has replaced a generation meanwhile."""

@@ -81,7 +81,7 @@ def _imports(source: bytes) -> frozenset[str]:
     """A module's imports, by top-level name."""
     try:
         tree = ast.parse(source)
-    except (SyntaxError, ValueError, RecursionError):  # such as a template; importing it fails in the task as here
+    except SyntaxError, ValueError, RecursionError:  # such as a template; importing it fails in the task as here
         return frozenset()
     imports: set[str] = set()
     for node in ast.walk(tree):
@@ -112,7 +112,7 @@ def _locations(name: str) -> dict[Path, bool]:
         return {}
     try:
         spec = importlib.util.find_spec(name)
-    except (ImportError, ValueError):
+    except ImportError, ValueError:
         return {}
     if spec is None:
         return {}

@@ -79,7 +79,7 @@ def _codes(module: ModuleType) -> list[object]:
 def _compiled(data: bytes) -> CompiledSource | None:
     try:
         return CompiledSource(data)
-    except (SyntaxError, ValueError, RecursionError):
+    except SyntaxError, ValueError, RecursionError:
         return None
 
 
@@ -185,4 +185,4 @@ def _best_source(module: ModuleType, load: Load, current: SourceFile | None) -> 
 
 def _is_edited(function: FunctionType, before: CompiledSource, after: CompiledSource) -> bool:
     earlier, later = before.versions(function), after.versions(function)
-    return bool(earlier) and not (len(earlier) == len(later) and all(map(is_same_code, earlier, later)))
+    return bool(earlier) and not (len(earlier) == len(later) and all(map(is_same_code, earlier, later, strict=True)))

@@ -77,7 +77,7 @@ def _start_after(client: Client, earlier: JobKey) -> Start | None:
     """The start from a run that has yet to finish, whose files the servers choose; None for any other run."""
     try:
         job = api.get_job(earlier[1], namespace=earlier[0]).send(client)
-    except (NotFound, Forbidden):
+    except NotFound, Forbidden:
         return None
     if job["Status"] == "dead":
         return None

@@ -115,7 +115,7 @@ def timeout_seconds(timeout: float | str | timedelta | None, name: str = "timeou
             seconds = timeout.total_seconds()
         else:
             seconds = parse_duration(without_days(timeout)) / SECOND if isinstance(timeout, str) else float(timeout)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         seconds = 0
     if not 0 < seconds < math.inf:
         raise TypeError(f'{name} is a positive number of seconds or a string such as "10m", not {timeout!r}')

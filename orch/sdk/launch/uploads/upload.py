@@ -99,7 +99,7 @@ class Upload:
         """Reject an upload that cannot fit before any of it is sent. Only content that the store lacks counts."""
         try:
             sink.reserve((), self._bytes)
-        except (BadRequest, DiskFull):
+        except BadRequest, DiskFull:
             self.send(_DryRun(sink), "Checking the upload's size")
 
     def send(self, sink: Sink, action: str = "Uploading", *, release: str = "") -> DataRecord:

@@ -123,7 +123,7 @@ def _check_pair(certificate: x509.Certificate, files: Files) -> None:
     data = _bytes(f"{files.prefix}.key_file", files.key)
     try:
         public = load_pem_private_key(data, None).public_key()
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         raise UserError(f"{files.prefix}.key_file: {files.key} holds no key in PEM form without a passphrase") from None
     if public != certificate.public_key():
         raise UserError(f"{files.prefix}.key_file: {files.key} is not the key of the certificate in {files.cert}")

@@ -11,7 +11,7 @@ import typing
 from base64 import b64decode
 from collections.abc import Callable, Mapping
 from functools import cache
-from typing import Annotated, Any, Final, NamedTuple, TypeAlias, TypeVar, cast
+from typing import Annotated, Any, Final, NamedTuple, TypeAlias, cast
 
 import msgspec
 
@@ -19,8 +19,6 @@ from orch.core.operations.type_errors import base64_problem, wrong_type
 from orch.model.errors import BadRequest
 from orch.model.record import Record
 from orch.model.spec.files.durations import parse_duration
-
-R = TypeVar("R", bound=Record)
 
 Duration: TypeAlias = Annotated[int, "time.Duration"]
 Unsigned: TypeAlias = Annotated[int, "uint64"]
@@ -36,7 +34,7 @@ class _Field(NamedTuple):
     read: Reader
 
 
-def read_body(value: Any, kind: type[R]) -> R:
+def read_body[R: Record](value: Any, kind: type[R]) -> R:
     """Convert a decoded body to a record; omitted fields get the record's defaults.
 
     Raises: BadRequest that names the invalid field.

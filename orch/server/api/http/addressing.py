@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping
-from typing import Final, TypeVar
+from typing import Final
 
 from aiohttp import web
 
@@ -16,8 +16,6 @@ from orch.core.state.snapshot import Snapshot
 from orch.model.encoding.path_segments import DIGEST, DOT_SEGMENTS, MAX_SEGMENT, digest
 from orch.model.values import DEFAULT_NAMESPACE
 from orch.server.api.http.router import Place, Router
-
-T = TypeVar("T")
 
 FREE_IDS: Final = re.compile(r"/v1/(?:(?:[a-z]+/)?job|volume/csi|volume/host|plugin/csi|service)/")
 SLASH, DOT = "\ud800", "\ud801"
@@ -27,7 +25,7 @@ ALWAYS_FITS: Final = MAX_SEGMENT // 12
 """Percent-encoding takes at most 12 bytes for a character."""
 
 
-def find_literally(router: Router[T], request: web.Request) -> Place[T] | None:
+def find_literally[T](router: Router[T], request: web.Request) -> Place[T] | None:
     """The route of a path whose ID has encoded slashes or is a dot segment; None for any other path."""
     url = request.rel_url
     raw = url.raw_path

@@ -189,7 +189,7 @@ class _Shown:
         """Take the token from the first message of a websocket. Raises: Forbidden."""
         try:
             token = str(json.loads(message).get("auth_token") or "")
-        except (ValueError, AttributeError):
+        except ValueError, AttributeError:
             token = ""
         self._query = replace(self._query, token=token)
         self._authorizer._allowed(self._need, self._authorizer._server.state(), self._query)

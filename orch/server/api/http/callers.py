@@ -388,7 +388,7 @@ def namespace() -> str:
     return NO_NAMESPACE if visit is None else visit.namespace
 
 
-async def on_thread(work: Callable[[], T]) -> T:
+async def on_thread[T](work: Callable[[], T]) -> T:
     """Run pure work of the current request on a thread, within its caller's limit."""
     return await current.get().expensive(partial(asyncio.to_thread, work))
 

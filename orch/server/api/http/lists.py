@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import zlib
 from collections.abc import Mapping
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 from aiohttp import web
@@ -16,13 +16,11 @@ from orch.server.api.encoding.responses import FAST, GZIP, JSON, LARGE, encoded,
 from orch.server.api.http import callers
 from orch.server.api.http.pagination import Page
 
-T = TypeVar("T")
-
 SLICE_SECONDS: Final = 0.003
 """How long a list is worked on before yielding to other tasks."""
 
 
-async def in_time_slices(steps: Steps[T]) -> T:
+async def in_time_slices[T](steps: Steps[T]) -> T:
     """The result of long work, done in slices."""
     slices = _TimeSlices()
     while True:

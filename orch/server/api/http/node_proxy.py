@@ -15,7 +15,7 @@ from orch.common.protocols import to_node
 from orch.common.rpc.tunnels import TUNNEL_NODE
 from orch.core.state.rows.prefixes import ID_LENGTH
 from orch.model.errors import BadRequest, NotFound, UserError
-from orch.model.method import Method, Q, R
+from orch.model.method import Method
 from orch.model.nodes.node import AGENT_ATTRIBUTE, DOWN, Node
 from orch.server.api.connections.connection_limits import Passing
 from orch.server.api.encoding.responses import FAST, GZIP
@@ -31,7 +31,7 @@ WRITE_SECONDS: Final = 30.0
 HOSTNAME: Final = "unique.hostname"
 
 
-async def ask_host(server: Server, node_id: str, method: Method[Q, R], request: Q) -> R:
+async def ask_host[Q, R](server: Server, node_id: str, method: Method[Q, R], request: Q) -> R:
     """Call a node's agent. Raises: the agent's error, NotFound when the agent is gone."""
     return await server.rpc.call_node(node_id, method, request, timeout=READ_WAIT + 10)
 
@@ -48,7 +48,7 @@ def node_of_alloc(server: Server, alloc_id: str) -> str:
     return alloc.node_id
 
 
-async def ask_alloc(server: Server, method: Method[A, R], request: A) -> R:
+async def ask_alloc[A: to_node.OfAlloc, R](server: Server, method: Method[A, R], request: A) -> R:
     """Call the node of an allocation."""
     return await ask_host(server, node_of_alloc(server, request["alloc_id"]), method, request)
 
@@ -81,7 +81,7 @@ def local_node(server: Server) -> Node | None:
 
 
 @asynccontextmanager
-async def opened(server: Server, node_id: str, method: Method[Q, str], wanted: Q) -> AsyncIterator[str]:
+async def opened[Q](server: Server, node_id: str, method: Method[Q, str], wanted: Q) -> AsyncIterator[str]:
     """Open a node's stream for the duration of the block, and yield its ID."""
     flow = await ask_host(server, node_id, method, wanted)
     try:

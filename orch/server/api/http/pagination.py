@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from heapq import merge, nlargest, nsmallest
 from operator import attrgetter
 from time import perf_counter
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final, TypeAlias
 
 from orch.core.acl.redaction import redacted
 from orch.core.state.rows.steps import Steps
@@ -15,8 +15,6 @@ from orch.model.errors import BadRequest
 from orch.server.api.encoding.large import Deferred
 from orch.server.api.filtering.evaluate import Filter, compile_filter
 from orch.server.api.http.query import Query
-
-T = TypeVar("T")
 
 RUN: Final = 5_000
 """Records sorted at a time."""
@@ -78,7 +76,7 @@ BY_CHANGE: Final = Order(
 """Oldest modification first."""
 
 
-def page(
+def page[T](
     records: Iterable[T],
     query: Query,
     order: Order,
@@ -113,12 +111,12 @@ def page(
     return Page(batches(), is_rest=not size)
 
 
-def every(records: Iterable[T], show: Callable[[T], Any]) -> Page:
+def every[T](records: Iterable[T], show: Callable[[T], Any]) -> Page:
     """All records in their given order."""
     return Page(_shown(records, 0, BY_ID, lambda _: (True, 0), show), is_rest=True)
 
 
-def matching(records: Iterable[T], query: Query) -> Page:
+def matching[T](records: Iterable[T], query: Query) -> Page:
     """All records that match the request's filter, for a list without pages. Raises: BadRequest, as `page` does."""
     chosen = query_filter(query)
 
@@ -128,7 +126,7 @@ def matching(records: Iterable[T], query: Query) -> Page:
     return Page(_shown(records, 0, BY_ID, is_wanted, lambda record: record), is_rest=True)
 
 
-def _runs(
+def _runs[T](
     records: list[T],
     order: Order,
     needed: int,
@@ -136,7 +134,7 @@ def _runs(
     among: Callable[[T], bool],
     is_next: Callable[[T], bool] | None,
     backwards: bool,
-) -> Generator[Sequence[T], None, None]:
+) -> Generator[Sequence[T]]:
     """The candidate records in sorted runs, each cut to its first `needed` records unless that is 0.
 
     Tables are nearly sorted by age, so the first runs hold the page, and later runs only need their ages compared.
@@ -161,7 +159,7 @@ def _runs(
         yield run
 
 
-def _shown(
+def _shown[T](
     found: Iterable[T], size: int, order: Order, is_wanted: Callable[[T], tuple[bool, int]], show: Callable[[T], Any]
 ) -> Batches:
     items: list[Any] = []
@@ -192,7 +190,7 @@ def _from(token: str, order: Order, *, backwards: bool) -> Callable[[Any], bool]
     return lambda one: bool(order.key(one) <= start if backwards else order.key(one) >= start)
 
 
-def _matches(chosen: Filter, record: T, extra: Callable[[T], Mapping[str, object]] | None) -> tuple[bool, int]:
+def _matches[T](chosen: Filter, record: T, extra: Callable[[T], Mapping[str, object]] | None) -> tuple[bool, int]:
     try:
         return chosen.evaluate(record, extra(record) if extra else None)
     except BadRequest as error:

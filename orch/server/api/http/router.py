@@ -5,21 +5,19 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Iterable
-from typing import Any, Final, Generic, NamedTuple, TypeVar
-
-T = TypeVar("T")
+from typing import Any, Final, NamedTuple
 
 _PART: Final = re.compile(r"\{(\w+)(?::([^{}]+))?\}")
 
 
-class Place(NamedTuple, Generic[T]):
+class Place[T](NamedTuple):
     """A matched route: its handlers by method, and the path parameters."""
 
     methods: dict[str, T]
     parts: dict[str, str]
 
 
-class Router(Generic[T]):
+class Router[T]:
     """Maps paths to handlers; among matching patterns, the one with the most literal text wins."""
 
     def __init__(self, routes: Iterable[tuple[tuple[str, ...], str, T]]) -> None:

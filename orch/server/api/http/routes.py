@@ -199,7 +199,7 @@ async def ask(server: Server, request: Operation[R]) -> R:
     """
     try:
         return await server.execute(request, request_id=name_of(request.NAME))
-    except (BadRequest, Forbidden, PreconditionFailed):
+    except BadRequest, Forbidden, PreconditionFailed:
         raise
     except UserError as error:
         raise Rejected(str(error)) from error

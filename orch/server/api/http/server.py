@@ -131,7 +131,7 @@ def make_app(server: Server) -> web.Application:
         except OrchError as error:
             error.__traceback__ = None  # a frame that names the error would keep the request in a reference cycle
             return _error_response(request, error)
-        except (web.HTTPException, ConnectionError):
+        except web.HTTPException, ConnectionError:
             raise
         except Exception as error:
             log_bug(f"{request.method} {callers.current.get().route}", error)

@@ -6,7 +6,7 @@ import logging
 from collections.abc import Callable, Mapping
 from datetime import datetime
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 from msgspec.structs import asdict
@@ -43,8 +43,6 @@ from orch.server.api.http.routes import PAGED, ApiResponse, Found, ask, call, re
 from orch.server.server import Server
 from orch.task.user_text import NotText, decode_text
 
-R = TypeVar("R", bound=Record)
-
 BY_TIME: Final = Order(
     lambda r: (r.create_index, r.accessor_id),
     lambda key: f"{key[0]}.{key[1]}",
@@ -56,7 +54,7 @@ RESET_FILE: Final = "acl-bootstrap-reset"
 """A file with this name in a server's data directory, containing the last bootstrap's index, allows a new bootstrap."""
 
 
-def one_of(found: R | None, missing: str, table_index: int, show: Callable[[R], Any]) -> Found:
+def one_of[R: Record](found: R | None, missing: str, table_index: int, show: Callable[[R], Any]) -> Found:
     """A record with its modify index. A missing record gets the table's index, so that a query can block for it."""
     if found is None:
         return Found(missing=missing, index=table_index)

@@ -162,7 +162,7 @@ async def _session(
 def _names_token(handshake: str) -> bool:
     try:
         return bool(json.loads(handshake).get("auth_token"))
-    except (ValueError, AttributeError):
+    except ValueError, AttributeError:
         return False
 
 

@@ -171,7 +171,7 @@ async def _logs(server: Server, query: Query, request: web.Request) -> web.Strea
     wanted["with_spool"] = bool(state.table_index(HISTORY))  # the spool is a part of history
     try:
         return await relay(server, request, node_of_alloc(server, alloc_id), to_node.OPEN_LOGS, wanted, headers)
-    except (NotFound, SystemFailure):
+    except NotFound, SystemFailure:
         if is_gone or (stored := await stored_logs(server, query, request, headers, wanted)) is None:
             raise
         return stored

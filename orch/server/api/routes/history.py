@@ -263,7 +263,7 @@ async def _content(
     if tail.is_cut and not is_in_tail and archive is not None and piece.is_archived:
         try:
             whole = await ArchivedJob(pieces, archive, row).open_log(tail)
-        except (DataLost, SystemFailure):
+        except DataLost, SystemFailure:
             marker = ARCHIVE_UNREADABLE
     if whole is not None:
         size, read = whole

@@ -76,7 +76,7 @@ async def plan(server: Server, query: Query) -> Any:
             caller = query.principal
             job = with_user(state, prepared.job, caller.accessor, is_manager=caller.acl.is_management)
             bundle = prepare_run(state, job, context, queue)
-        except (BadRequest, Forbidden):
+        except BadRequest, Forbidden:
             raise
         except UserError as error:
             raise Rejected(str(error)) from error

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Any, Final, TypedDict, TypeVar
+from typing import Any, Final, TypedDict
 
 from msgspec.structs import asdict, replace
 
@@ -41,8 +41,6 @@ from orch.server.api.http.routes import ApiResponse, ask, call
 from orch.server.api.kill_timeout_warning import kill_timeout_warning
 from orch.server.api.routes import multiregion
 from orch.server.server import Server
-
-T = TypeVar("T")
 
 MAX_TASKS: Final = 5_000
 """The limit on task blocks in a job, whatever their counts: validating a task takes half a millisecond."""
@@ -135,8 +133,9 @@ async def register(server: Server, query: Query) -> JobRegisterResponse:
     check_priority(request.eval_priority)
     if run_documents.has_new_fields(job) and await server.upgrades.level() < run_meta.BLOCK_LEVEL:
         job = await off_loop(query, partial(run_documents.with_keys, job))  # the leader may run release 0.6.0
+    fields: dict[str, Any] = asdict(request) | {"job": job}
     registration = RegisterJob(
-        **asdict(request) | {"job": job},
+        **fields,
         namespace=job["Namespace"],
         job_id=job["ID"],
         submitter=query.principal.accessor,
@@ -154,7 +153,7 @@ async def register(server: Server, query: Query) -> JobRegisterResponse:
     return {**response, "Warnings": await off_loop(query, partial(with_driver_warnings, warnings, job))}
 
 
-async def off_loop(query: Query, work: Callable[[], T]) -> T:
+async def off_loop[T](query: Query, work: Callable[[], T]) -> T:
     """Run work on a request's job, on a thread if the request is large."""
     return await asyncio.to_thread(work) if query.is_large else work()
 

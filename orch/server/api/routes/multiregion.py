@@ -94,7 +94,7 @@ async def _converse(server: Server, conversation: Conversation[Report]) -> Repor
     """Raises: as `routes.ask`."""
     try:
         return await server.multiregion.converse(conversation, name_of)
-    except (BadRequest, Forbidden):
+    except BadRequest, Forbidden:
         raise
     except UserError as error:
         raise Rejected(str(error)) from error

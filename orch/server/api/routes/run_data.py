@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 import re
 from contextlib import suppress
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 from aiohttp import web
@@ -43,8 +43,6 @@ from orch.server.api.http.routes import call, raw
 from orch.server.api.routes.blobs import existing_job, job_of
 from orch.server.server import Server
 
-T = TypeVar("T")
-
 SPACE: Final = re.compile(r"[0-9]{1,19}-[A-Za-z0-9-]{1,128}")
 MAX_LOSSES: Final = 20
 MAX_RESERVATION_BYTES: Final = 128 * protocol.MAX_BATCH
@@ -57,7 +55,7 @@ def _scope(query: Query) -> protocol.Scope:
     return protocol.Scope(namespace=query.namespace, space=space)
 
 
-def _body(query: Query, kind: type[T]) -> T:
+def _body[T](query: Query, kind: type[T]) -> T:
     try:
         return msgspec.json.decode(query.body or b"", type=kind)
     except (msgspec.DecodeError, UnicodeError, RecursionError) as error:

@@ -63,7 +63,7 @@ async def shared_block(server: Server, query: Query, request: web.Request) -> we
     blocks = await server.api_state.of(_RecentBlocks).of(version, pages)
     try:
         block = blocks[bytes.fromhex(query.text("digest"))]
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         raise NotFound(f"{version.label} has no block with this digest") from None
     async with download_turn(None):
         content = await server.run_data.contents.block(records[0].space, block.chunk)

@@ -50,6 +50,6 @@ async def read_counts(job: Job, server: Server) -> OutcomePage | None:
             else:
                 request = CallRequest(job=(job.namespace, job.id), counts_only=True)
                 page = await server.call_logs.ask(to_server.READ_OUTCOMES, request)
-    except (OrchError, TimeoutError):
+    except OrchError, TimeoutError:
         return None
     return page

@@ -6,12 +6,10 @@ import re
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from types import MappingProxyType
-from typing import Any, Final, TypedDict, TypeVar
+from typing import Any, Final, TypedDict
 
 from orch.model.errors import BadRequest
 from orch.server.api.http.query import Query
-
-T = TypeVar("T")
 
 PAGE_SIZE: Final = 50
 
@@ -39,7 +37,7 @@ def page_number(query: Query) -> int:
     return max(int(number), 1)
 
 
-def page_of(
+def page_of[T](
     rows: Sequence[T],
     query: Query,
     *,

@@ -63,7 +63,7 @@ def load(directory, way, ranks, size):
     """The step; 0 without a save, and None for a broken save."""
     try:
         found = [steps_of(directory, way, rank, size) for rank in range(ranks)]
-    except (sqlite3.DatabaseError, AssertionError):
+    except sqlite3.DatabaseError, AssertionError:
         return None
     if all(steps is None for steps in found):
         return 0

@@ -142,7 +142,7 @@ def test_half_open_handshakes_count_toward_the_per_client_limit(place: Place) ->
                 while True:
                     try:
                         reader, writer = await asyncio.open_connection(*at, ssl=context)
-                    except (ssl.SSLError, ConnectionError):
+                    except ssl.SSLError, ConnectionError:
                         continue  # the server still counts the closed connections
                     writer.write(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n")
                     line = await reader.readline()

@@ -148,7 +148,7 @@ def _order(left: Any, right: Any) -> int:
 
 
 def _text_order(left: str, right: str) -> int:
-    shared = len(list(takewhile(bool, map(str.__eq__, left, right))))
+    shared = len(list(takewhile(bool, map(str.__eq__, left, right, strict=False))))
     first = _rank(left, shared)
     second = _rank(right, shared)
     return (first > second) - (first < second)

@@ -37,7 +37,7 @@ def decode_base64(text: str, signs: bytes = _STANDARD) -> str:
         if data.count(b"=") > 2 or any(char in data for char in {*b"+/-_"} - {*signs}):
             raise binascii.Error
         return from_bytes(base64.b64decode(data, signs, validate=True))
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         raise DecodeError("base64", _wrong_place(to_bytes(text), signs)) from None
 
 

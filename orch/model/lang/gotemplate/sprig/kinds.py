@@ -33,7 +33,7 @@ def _equal(left: Any, right: Any) -> bool:
     if isinstance(left, dict):
         return left.keys() == right.keys() and all(_equal(one, right[key]) for key, one in left.items())
     if isinstance(left, list | tuple):
-        return len(left) == len(right) and all(map(_equal, left, right))
+        return len(left) == len(right) and all(map(_equal, left, right, strict=True))
     if isinstance(left, Struct):
         return bool(left.text == right.text and left.data == right.data) and _equal(
             dict(left.fields), dict(right.fields)

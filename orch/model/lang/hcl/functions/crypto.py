@@ -89,7 +89,7 @@ def _rsadecrypt(host: Host, text: Value, key: Value) -> Value:
         if not isinstance(private, rsa.RSAPrivateKey):
             raise FunctionError("the key is not an RSA key")
         return string(private.decrypt(data, padding.PKCS1v15()).decode("utf-8", "replace"))
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         raise FunctionError("the key does not decrypt the ciphertext") from None
 
 
