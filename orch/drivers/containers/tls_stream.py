@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-import select
 import socket
 import ssl
 import threading
 from collections.abc import Callable
 from functools import partial
 from typing import Final, TypeVar, final
+
+from orch.task.readiness import is_ready
 
 T = TypeVar("T")
 POLL_INTERVAL: Final = 0.2
@@ -48,8 +49,8 @@ class TlsStream:
                     with self._lock:
                         return operation()
                 except ssl.SSLWantReadError:
-                    select.select([self._connection], [], [], POLL_INTERVAL)
+                    is_ready(self._connection.fileno(), POLL_INTERVAL)
                 except ssl.SSLWantWriteError:
-                    select.select([], [self._connection], [], POLL_INTERVAL)
+                    is_ready(self._connection.fileno(), POLL_INTERVAL, to_write=True)
             except (OSError, ValueError) as error:
                 raise ConnectionError(str(error)) from error

@@ -41,6 +41,7 @@ from orch.task.processes.standard_input import (
     poll_seconds,
     unread_bytes,
 )
+from orch.task.readiness import is_ready
 
 SEGMENT_BYTES: Final = 4 << 20
 GATHER_SECONDS: Final = 0.25
@@ -229,7 +230,7 @@ class PipedInput:
         self.idle_since = None
 
     def _is_readable(self, timeout: float | None) -> bool:
-        return bool(select.select([self._descriptor], [], [], timeout)[0])
+        return is_ready(self._descriptor, timeout)
 
     def _next_segment(self) -> bytes:
         """Empty at the end of the input."""

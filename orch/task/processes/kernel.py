@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import os
-import select
 import struct
 import sys
 from contextlib import suppress
+
+from ..readiness import is_ready
 
 PR_SET_CHILD_SUBREAPER = 36
 IPC_RMID = 0
@@ -81,7 +82,7 @@ class DirectoryWatcher:
     def wait(self, seconds: float) -> None:
         """Return when there is an event to take or the time has passed; without inotify, at once."""
         if self._descriptor >= 0:
-            select.select([self._descriptor], [], [], seconds)
+            is_ready(self._descriptor, seconds)
 
     def close(self) -> None:
         if self._descriptor >= 0:
@@ -94,7 +95,7 @@ class DirectoryWatcher:
             return None
         changed = set()
         has_overflowed = False
-        while select.select([self._descriptor], [], [], 0)[0]:
+        while is_ready(self._descriptor, 0):
             events = os.read(self._descriptor, 1 << 16)
             offset = 0
             while offset < len(events):
