@@ -134,7 +134,7 @@ OBSERVED: Final = {
         "OrchRun.kept_worker  OrchKeptWorkerRun.keep_warm"
     ),
     "tests/server/run_data/test_kept_logs.py"
-    "::test_a_failed_call_is_made_again_in_the_next_round": "OrchKeptWorkerRun.round",
+    "::test_the_next_round_makes_only_the_calls_without_an_outcome": "OrchKeptWorkerRun.round",
     "tests/core/acl/test_release_secrets.py::test_a_task_reads_only_the_variable_that_was_written_for_its_release": (
         "OrchRun.endpoint owns_secrets  OrchEndpointRun.release"
     ),

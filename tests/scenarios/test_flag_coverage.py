@@ -121,6 +121,9 @@ NAMED: Final = {
         "job stop -global, job status -region"
     ),
     "named_data/test_later_changes.py::test_files_are_added_to_a_version_that_is_not_here": "data put -base",
+    "named_data/test_puts.py::test_a_version_has_ignored_data_but_no_repository_and_no_untracked_credentials": (
+        "data put -include"
+    ),
     "named_data/test_imports.py::test_an_anonymous_import_sends_no_login": "data put -anonymous -disk",
     "named_data/test_later_changes.py::test_a_version_has_a_note_and_metadata": "data note -meta",
     "named_data/test_runs.py::test_the_commands": (
@@ -170,7 +173,7 @@ NAMED: Final = {
         "-volume -kill-signal -kill-timeout"
     ),
     "serving/test_settings.py::test_a_replica_gets_its_packages_and_the_chosen_files": (
-        "serve -env -pip -requirements -project -extra -group -python -include -exclude"
+        "serve -env -env-file -pip -requirements -project -extra -group -python -include -exclude"
     ),
     "survival/test_leaving.py::test_a_host_is_drained_when_it_leaves_and_rejoins_when_ray_restarts": (
         "down -address -deadline"

@@ -135,6 +135,7 @@ def test_a_replica_gets_its_packages_and_the_chosen_files(cli, run, tmp_path):
     for name in ("single", "listed", "fast", "lint"):
         release(tmp_path / "wheels", name, "1.0")
     write(tmp_path, {"needs": "listed", ".gitignore": "ignored", "ignored": "sent", "private": "kept"})
+    write(tmp_path, {"links": "UV_FIND_LINKS=wheels\n"})
     shutil.copy(PROGRAM, tmp_path / "app.py")
     git(tmp_path, "init")
 
@@ -144,7 +145,7 @@ def test_a_replica_gets_its_packages_and_the_chosen_files(cli, run, tmp_path):
         url = cli("serve", *words, "--", "sh", "-c", script)
         return {"ignored", "private"} & set(facts(f"{url}/read?files")["file"].split())
 
-    plain = "-name plain -pip single -requirements needs -env UV_NO_INDEX=1 -env UV_FIND_LINKS=wheels"
+    plain = "-name plain -pip single -requirements needs -env UV_NO_INDEX=1 -env-file links"
     assert served_files(plain, "single, listed") == {"private"}
     package(tmp_path, "own", "import fast, lint")
     with (tmp_path / "pyproject.toml").open("a") as file:

@@ -46,6 +46,7 @@ def package(root, name, code, dependencies=()):
     """A project with the `src` layout."""
     build = '[build-system]\nrequires = []\nbuild-backend = "backend"\nbackend-path = ["."]\n'
     project = f'[project]\nname = "{name}"\nversion = "1.0"\ndependencies = {list(dependencies)}\n'
+    project += 'requires-python = ">=3.9"\n'  # or a lock would depend on the first Python in PATH
     write(root, {"pyproject.toml": project + build, "backend.py": BACKEND, f"src/{name}.py": code})
 
 

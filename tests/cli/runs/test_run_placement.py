@@ -6,8 +6,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from orch.cli.command import Call
+from orch.cli.command import COMMON, Call
 from orch.cli.display.terminal import Output
+from orch.cli.flags import parse
 from orch.cli.runs import run_placement
 from orch.cli.runs.run_placement import announce, describe, warn_if_unfit
 from orch.model.errors import Forbidden, NotFound, Timeout
@@ -64,7 +65,7 @@ def shown(monkeypatch):
 
     def show(job, *, is_detached=False, **settings):
         stream = io.TextIOWrapper(io.BytesIO(), newline="")
-        call = Call("run", None, stderr=Output(stream))
+        call = Call("run", parse(COMMON, ()), stderr=Output(stream))
         with ExitStack() as stack:
             warn_if_unfit(call, job) if is_detached else announce(call, job, settings, into=stack)
         stream.flush()

@@ -2,6 +2,7 @@
 
 import pytest
 
+import orch
 from orch.cli.teams.plan import RULES
 from orch.model.errors import Forbidden, NotFound
 from orch.sdk.client.sync_client import Client
@@ -71,8 +72,8 @@ def test_a_tag_and_a_note_belong_to_one_version(world):
     world.data.note("raw@1", meta={"seed": ""})
     assert versions() == [(2, (), "", {}), (1, ("best",), "first try", {"loss": "0.5"})]
     assert [version.number for version in world.data.show("raw@best").versions] == [1]
-    notes = {ref: "best" in str(world.client.get(f"/v1/data/deletion/{ref}").data) for ref in ("raw@1", "raw@2")}
-    assert notes == {"raw@1": True, "raw@2": False}
+    with pytest.raises(orch.OrchError, match="best"):
+        world.data.delete("raw@1")
     world.data.tag("raw", "best", delete=True)
     assert [tags for _, tags, _, _ in versions()] == [(), ()]
 
