@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import signal
 import subprocess
 import sys
@@ -51,8 +52,10 @@ def started(
 ) -> Iterator[psutil.Popen]:
     """A process that has printed `ready`, and is stopped at the end. After a failure its output is shown."""
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the process is stopped with the benchmark
-    with tempfile.NamedTemporaryFile(prefix="orch-benchmark-") as output:
+    with tempfile.NamedTemporaryFile(prefix="orch-benchmark-") as output, tempfile.TemporaryDirectory() as state:
         log = Path(output.name)
+        Path(state).chmod(0o711)  # tasks of other users must reach their directories
+        env = {**(os.environ if env is None else env), "XDG_STATE_HOME": state}  # earlier releases lack -temporary
         process = psutil.Popen(
             command, env=env, stdin=subprocess.DEVNULL, stdout=output, stderr=output, start_new_session=True
         )
@@ -112,7 +115,7 @@ def orch_up(*flags: str, servers: int, fake_nodes: int, batch_seconds: int) -> I
 @contextmanager
 def dev_cluster(*, data_dir: str = "", **settings: Any) -> Iterator[Client]:
     """A development cluster whose Ray driver is this process, which can therefore call the actors."""
-    with cluster.dev(ClusterSettings(http_port=free_port(), **settings), data_dir=data_dir) as running:
+    with cluster.dev(ClusterSettings(http_port=free_port(), **settings), data_dir=data_dir, temporary=True) as running:
         yield Client(running.address)
 
 

@@ -42,7 +42,7 @@ wait_for() { # what, command...
 }
 
 title "starting a cluster: Ray, a server, a scheduler and a node"
-orch dev -http-port "$port" >"$work/cluster.log" 2>&1 &
+orch dev -temporary -http-port "$port" >"$work/cluster.log" 2>&1 &
 cluster=$!
 wait_for "the cluster" grep -q '^ready' "$work/cluster.log"
 grep '^ready' "$work/cluster.log"

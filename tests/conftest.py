@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import atexit
 import gc
 import logging
 import math
 import os
+import shutil
 import signal
 import sys
+import tempfile
+import uuid
 from pathlib import Path
 
 import pytest
@@ -34,6 +38,10 @@ os.environ.update(
     ORCH_CONSUL_ADDR=refusing_address(),
     ORCH_CONTEXT="none",  # nor the cluster of the developer's own context
 )
+_STATES = Path(tempfile.mkdtemp(prefix="orch-states-"))
+"""Has a state directory for each test, where `orch dev` keeps its data."""
+_STATES.chmod(0o711)  # tasks of other users must reach their directories
+atexit.register(shutil.rmtree, _STATES, ignore_errors=True)
 
 # No per-example deadline, so that a busy machine fails no test (pytest's timeout covers the whole test).
 settings.register_profile("orch", deadline=None, suppress_health_check=[HealthCheck.too_slow])
@@ -150,6 +158,7 @@ def pytest_collection_finish() -> None:
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
+    os.environ["XDG_STATE_HOME"] = str(_STATES / uuid.uuid4().hex[:8])
     # A scheduler that reloads its view must not scan pytest's whole heap: here the servers share its event loop.
     if scheduler := sys.modules.get("orch.actors.scheduler"):
         scheduler.freeze_heap = lambda thaws: freeze_heap()

@@ -11,13 +11,13 @@ from msgspec.structs import replace
 
 from orch.actors.hosts.host_calls import in_this_process
 from orch.actors.hosts.host_checks import check_port
-from orch.cluster.changes import Changes
+from orch.cluster.changes import KEYRING, Changes
 from orch.cluster.dev_ray.home import DATA, clear_homes, temporary_home
+from orch.cluster.dev_ray.kept_data import claimed, kept_directory, stored_names
 from orch.cluster.dev_ray.own_ray import private_ray, set_ray_environment
 from orch.cluster.ray_job import check_not_joined, environment
 from orch.cluster.shutdown import down
 from orch.cluster.startup import Running, up
-from orch.common.storage.data_dir import own_directory
 from orch.config.files import Setting
 from orch.config.files.loader import HOST_VARIABLE
 from orch.config.settings.address_templates import resolve_address
@@ -27,10 +27,16 @@ from orch.server.options import is_tls_on
 
 
 @contextmanager
-def dev(settings: ClusterSettings | None = None, *, data_dir: str = "") -> Iterator[Running]:
-    """A cluster on loopback that ignores `/etc/orch`. At the end it is removed with all its tasks.
+def dev(
+    settings: ClusterSettings | None = None,
+    *,
+    data_dir: str = "",
+    temporary: bool = False,
+    has_fake_nodes: bool = False,
+) -> Iterator[Running]:
+    """A cluster on loopback that ignores `/etc/orch`. Its tasks stop at the end, and its data stays unless `temporary`.
 
-    With a `data_dir`, state, settings and running tasks are kept for the next start.
+    A `data_dir` always keeps the data, and also the settings and the running tasks.
     """
     check_not_joined()
     set_ray_environment()
@@ -42,8 +48,11 @@ def dev(settings: ClusterSettings | None = None, *, data_dir: str = "") -> Itera
         check_files(settings.server_options)
     clear_homes(_for_dev(settings, Path()).node_options)
     address = {name: Setting(value=str(getattr(settings, name)), source="dev") for name in ("http_host", "http_port")}
-    with temporary_home() as home:
-        settings = _for_dev(settings, own_directory(Path(data_dir or home / DATA).absolute(), mode=0o711))
+    kept = None if data_dir or temporary else kept_directory(settings, has_fake_nodes=has_fake_nodes)
+    with temporary_home() as home, claimed(kept or Path(data_dir or home / DATA).absolute()) as directory:
+        settings = _for_dev(settings, directory)
+        # A flag lasts for one start, but the stored keys stay encrypted with their keyring file.
+        unset = tuple(stored_names(kept) - {KEYRING}) if kept else ()
         handlers = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)}
         ray_dir = home / "ray"
         ray_dir.mkdir(0o700)
@@ -52,7 +61,7 @@ def dev(settings: ClusterSettings | None = None, *, data_dir: str = "") -> Itera
                 for number, handler in handlers.items():  # Ray installs handlers that exit at once
                     signal.signal(number, handler)
                 with environment(own.variables), in_this_process():
-                    running = up(settings, changes=Changes(flags=address), checks_ray=False)
+                    running = up(settings, changes=Changes(flags=address, unset=unset), checks_ray=False)
                 if own.forks is not None:
                     own.forks.stop_forking()
                 yield running

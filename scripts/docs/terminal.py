@@ -56,7 +56,7 @@ def dev_cluster() -> Iterator[dict[str, str]]:
         "ORCH_CONTEXT": "none",
         "ORCH_CLI_SHOW_HINTS": "false",
     }
-    with subprocess.Popen(["orch", "dev", f"-http-port={port}"], env=environment) as cluster:
+    with subprocess.Popen(["orch", "dev", "-temporary", f"-http-port={port}"], env=environment) as cluster:
         try:
             deadline = time.monotonic() + START_SECONDS
             while (

@@ -69,7 +69,7 @@ async def test_an_actor_that_cannot_start_retries_and_reports_the_error(monkeypa
 def test_a_port_in_use_is_reported_before_anything_starts() -> None:
     with socket.create_server(("127.0.0.1", 0)) as other, pytest.raises(UserError, match="Choose another port"):
         port = other.getsockname()[1]
-        with dev(ClusterSettings(http_port=port)):
+        with dev(ClusterSettings(http_port=port), temporary=True):
             pass
 
 
@@ -77,7 +77,7 @@ def test_clusters_in_one_process_share_the_first_ray_auth_token() -> None:
     tokens = set()
     with socket.create_server(("127.0.0.1", 0)) as other:
         for _ in range(2):
-            with suppress(UserError), dev(ClusterSettings(http_port=other.getsockname()[1])):
+            with suppress(UserError), dev(ClusterSettings(http_port=other.getsockname()[1]), temporary=True):
                 pass
             tokens.add(os.environ["RAY_AUTH_TOKEN"])
     assert len(tokens) == 1

@@ -13,7 +13,7 @@ from orch import cluster
 from orch.config.settings.records import ClusterSettings
 from tests.support.ports import free_port
 
-with cluster.dev(ClusterSettings(http_port=free_port())):
+with cluster.dev(ClusterSettings(http_port=free_port()), temporary=True):
     own = [psutil.Process(), *psutil.Process().children(recursive=True)]
     pids = {process.pid for process in own}
     hosts = {one.laddr.ip for one in psutil.net_connections() if one.pid in pids and one.status == "LISTEN"}

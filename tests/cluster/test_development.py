@@ -52,7 +52,7 @@ def commands(processes: list[psutil.Process]) -> list[str]:
 @pytest.mark.slow
 def test_a_ray_driver_gets_its_environment_and_its_workers_output() -> None:
     before = set(psutil.Process().children(recursive=True))
-    with cluster.dev(ClusterSettings(http_port=free_port())) as running:
+    with cluster.dev(ClusterSettings(http_port=free_port()), temporary=True) as running:
         started = [one for one in psutil.Process().children(recursive=True) if one not in before]
         assert not [command for command in commands(started) if any(name in command for name in OMITTED)]
         client = Client(running.address)
@@ -93,7 +93,7 @@ def test_workers_with_a_runtime_environment_are_no_forks(tmp_path: Path, monkeyp
         "py_modules": [archive(tmp_path, "modules.zip", {"modules/greetings.py": "TEXT = 'hey'"})],
     }
     monkeypatch.setattr(ForkServer, "stop_forking", lambda _: None)  # after that call, no worker at all is a fork
-    with cluster.dev(ClusterSettings(http_port=free_port())):
+    with cluster.dev(ClusterSettings(http_port=free_port()), temporary=True):
         import ray
 
         (server,) = [one for one in psutil.Process().children() if str(FORK_SERVER) in one.cmdline()]

@@ -72,7 +72,7 @@ def dev(tmp_path: Path) -> Iterator[Dev]:
         Path(short, "real").mkdir()
         Path(short, "t").symlink_to("real")  # as /tmp and /var are on macOS
         environment |= {"TMPDIR": f"{short}/t", "ORCH_ADDR": f"http://127.0.0.1:{port}"}
-        command = [ORCH, "dev", f"-http-port={port}", f"-option=docker.endpoint=unix://{short}/none"]
+        command = [ORCH, "dev", "-temporary", f"-http-port={port}", f"-option=docker.endpoint=unix://{short}/none"]
         with log.open("w") as output, subprocess.Popen(command, env=environment, stdout=output, stderr=output) as child:
             try:
                 wait_until(lambda: f":{port}" in log.read_text() or child.poll() is not None, "orch dev", TIMEOUT)

@@ -73,7 +73,7 @@ import json, os, sys, ray
 from orch import cluster
 from orch.config.settings.records import ClusterSettings
 
-with cluster.dev(ClusterSettings(http_port=int(sys.argv[1]))):
+with cluster.dev(ClusterSettings(http_port=int(sys.argv[1])), temporary=True):
     describe = ray.remote(num_cpus=0)(lambda: (sys.prefix, sys.path, os.environ.get("INHERITED")))
     (node,) = ray.nodes()
     job = dict(ray.get_runtime_context().runtime_env)

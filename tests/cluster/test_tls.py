@@ -110,7 +110,7 @@ def test_cli_and_sdk_use_tls_with_a_whole_cluster(tmp_path: Path) -> None:
 
     with log.open("w") as output:
         cluster = subprocess.Popen(
-            [BIN / "orch", "dev", "-http-port", str(port), *options], stdout=output, stderr=output
+            [BIN / "orch", "dev", "-temporary", "-http-port", str(port), *options], stdout=output, stderr=output
         )
     try:
         wait_until(lambda: "ready after" in log.read_text() or cluster.poll() is not None, "orch dev")

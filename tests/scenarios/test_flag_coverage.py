@@ -99,6 +99,7 @@ NAMED: Final = {
     ),
     "cluster/test_teams_guide.py::test_the_guide_leads_to_the_runs_of_two_teams": "up -secure, team invite -ca-key",
     "cluster/test_start_flags.py::test_a_dev_agent_takes_the_flags_of_an_agent": "agent -dev",
+    "cluster/test_kept_data.py::test_the_next_start_has_the_data_but_not_the_flags": "dev -temporary",
     "cluster/test_start_flags.py::test_dev": (
         "dev -http-port -config -data-dir -fake-nodes -region -authoritative-region -retry-join -option -server-option"
     ),

@@ -122,7 +122,7 @@ def test_orch_dev_leaves_no_ingress_and_no_relay(team):
     (home / "project").mkdir()
     shutil.copy(PROGRAM, home / "project")
     team.run("dev", "pip install --no-deps orch-*.whl && touch log")
-    team.run("dev", "orch dev -option=cloud.metadata_url=off > log 2>&1 & echo $! > pid")
+    team.run("dev", "orch dev -temporary -option=cloud.metadata_url=off > log 2>&1 & echo $! > pid")
     wait_until(lambda: "ready after" in (home / "log").read_text(), "orch dev to start", interval=0.2)
     team.run("dev", f"cd project; curl --fail --output /dev/null $(orch serve -name facts {PROGRAM.name})")
     assert team.running(INGRESS, "dev") and team.running(RELAY, "dev")

@@ -67,7 +67,7 @@ class Place(NamedTuple):
 def fake_node_cluster(**options: str) -> Iterator[Place]:
     """A cluster with one server, `SCHEDULERS` and `NODES`; `options` are server options."""
     settings = ClusterSettings(http_port=free_port(), schedulers=SCHEDULERS, server_options=options)
-    with cluster.dev(settings) as alive:
+    with cluster.dev(settings, temporary=True) as alive:
         client = Client(alive.address, timeout=60.0)
         client.put("/v1/node/pools", {"Name": "pretended"})
         nodes = FakeNodeSettings(

@@ -43,7 +43,7 @@ def work(wine: Wine, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]
     directory.mkdir()
     (directory.parent / "note.txt").write_text("é→")
     (directory / "web.hcl").write_text(JOB, "utf-16", newline="\r\n")  # as Windows PowerShell writes it
-    command = (sys.executable, *ORCH, "dev")
+    command = (sys.executable, *ORCH, "dev", "-temporary")
     with wine.linux(*command, env={"TMPDIR": "/tmp"}, stdout=subprocess.PIPE) as cluster:
         try:
             assert cluster.stdout is not None and cluster.stdout.readline().startswith(b"ready")

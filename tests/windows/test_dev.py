@@ -18,7 +18,7 @@ def test_dev_runs_a_job_and_stops_on_ctrl_c(wine: Wine, tmp_path: Path) -> None:
     config = {"command": windows_path(PYTHON / "python.exe"), "args": ["-c", "import sys; print(sys.platform)"]}
     group = {"Name": "g", "Tasks": [{"Name": "t", "Driver": "raw_exec", "Config": config}]}
     (tmp_path / "job.json").write_text(json.dumps({"Job": {"ID": "hello", "Type": "batch", "TaskGroups": [group]}}))
-    with console(wine, "dev", "-http-port", "4656") as opened:
+    with console(wine, "dev", "-temporary", "-http-port", "4656") as opened:
         opened.shows("Ctrl-C")
         assert b"win32" in wine.orch("job", "run", "-wait", "-logs", "job.json", cwd=tmp_path, env=ADDRESS)
         opened.type("\x03")

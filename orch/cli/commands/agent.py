@@ -22,7 +22,7 @@ from orch.model.errors import UserError
 @command(
     "[options]",
     option("config", "Configuration file, or directory of such files. Repeatable.", (), "path"),
-    switch("dev", "Run a whole cluster on this machine, like `orch dev`."),
+    switch("dev", "Run a whole cluster on this machine, like `orch dev -temporary`."),
     *agent_flags.FLAGS,
     takes=(0, 100),
     is_remote=False,
@@ -70,4 +70,5 @@ def _dev(call: Call, paths: tuple[str, ...], flags: bytes) -> None:
         if flags:
             (file := Path(directory, FLAGS_FILE)).write_bytes(flags)
             paths = (*paths, str(file))
-        dev.run(Call("dev", parse(dev.flags, [f"-config={path}" for path in paths]), call.program))
+        words = ["-temporary", *(f"-config={path}" for path in paths)]  # Nomad's dev agent keeps nothing
+        dev.run(Call("dev", parse(dev.flags, words), call.program))

@@ -192,7 +192,8 @@ def _leave(call: Call) -> None:
 @command(
     "[options]",
     option("http-port", "Port of the HTTP API, on loopback.", 4646, "port"),
-    option("data-dir", "Keep state, settings and running tasks here. By default nothing is kept.", value="path"),
+    option("data-dir", "Keep the data here, and also the settings and the running tasks.", value="path"),
+    switch("temporary", "Start empty, and delete all data at the end."),
     option("fake-nodes", "Add this many fake nodes, which only simulate their tasks.", 0, "n"),
     *OPTIONS,
     is_remote=False,
@@ -200,7 +201,8 @@ def _leave(call: Call) -> None:
 def dev(call: Call) -> None:
     """Run a whole cluster on this machine until Ctrl-C.
 
-    It listens on loopback, enables the raw_exec driver, and does not read /etc/orch.
+    It listens on loopback, enables the raw_exec driver, and does not read /etc/orch. Ctrl-C stops its tasks. Jobs,
+    results and named data stay for the next start with the same region and port; the command prints their directory.
 
     Example, in two terminals:
       1$ orch dev
@@ -213,13 +215,16 @@ def dev(call: Call) -> None:
     fake_nodes = call.number("fake-nodes")
     if not 0 <= fake_nodes <= MAX_FAKE_NODES:
         raise Failure(f"-fake-nodes must be between 0 and {MAX_FAKE_NODES}, not {fake_nodes}")
+    if call.on("temporary") and call.has("data-dir"):
+        raise Failure("-temporary deletes the data, and -data-dir keeps the data: pass only one of them")
     layer = {**_dev_files(call), **_flags(call)}
     data_dir = layer.pop("data_dir").value if "data_dir" in layer else ""
     settings = to_settings(layer)
     cluster.check_settings(settings)
     _say(call, "starting Ray, a server, a scheduler and a node")
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that SIGTERM during the start cleans up too
-    with cluster.dev(settings, data_dir=data_dir) as running:
+    temporary = call.on("temporary") and not data_dir
+    with cluster.dev(settings, data_dir=data_dir, temporary=temporary, has_fake_nodes=fake_nodes > 0) as running:
         if fake_nodes:
             fake_settings = FakeNodeSettings(actor="fleet", servers=("server-1",), size=fake_nodes)
             cluster.start_fake_nodes(fake_settings, progress=partial(_say, call))
@@ -229,6 +234,7 @@ def dev(call: Call) -> None:
         call.say(f"ready after {time.monotonic() - started:.1f} s: {running.address}")
         if context := Contexts(call.environment).current():
             _warn(call, f'commands use the context "{context}": for this cluster, set ORCH_ADDR={running.address}')
+        call.say("its data is deleted at the end" if temporary else f"its data is kept in {running.data_dir}")
         call.say("press Ctrl-C to stop it" + ("; tasks keep running" if data_dir else " with all its tasks"))
         while not stop.wait(1.0):  # signals are handled only between waits
             continue

@@ -1,4 +1,4 @@
-"""The Ray that orch starts for itself, and the temporary directories of `orch dev`.
+"""The Ray that orch starts for itself, and the directories of `orch dev`.
 
 `own_ray.py` has the settings of every Ray that orch starts, and starts the private Ray of a dev cluster.
 `ray_daemons.py` and `on_demand.py` keep that Ray small. `forked_workers.py` starts its first workers quickly, with

@@ -1,0 +1,54 @@
+"""The data directories that dev clusters keep between their starts."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from urllib.parse import quote
+
+from orch.common.storage.data_dir import lock_directory, own_directory
+from orch.config.settings.records import ClusterSettings
+from orch.config.settings.stored import read_settings
+from orch.model.errors import UserError
+
+
+def kept_directory(settings: ClusterSettings, *, has_fake_nodes: bool = False) -> Path:
+    """A directory below the user's state directory. Raises: UserError.
+
+    Clusters that run at once differ in their ports, a cluster cannot change its region, and fake nodes must not stay
+    among real jobs. So each of the three selects another directory.
+    """
+    return _parent() / f"{quote(settings.region, safe='')}-{settings.http_port}{'-fake' * has_fake_nodes}"
+
+
+def _parent() -> Path:
+    state = Path(os.environ.get("XDG_STATE_HOME", ""))
+    if state.is_absolute():  # the XDG specification ignores a relative path
+        return state / "orch" / "dev"
+    try:
+        home = Path.home()
+    except RuntimeError:
+        raise UserError("this user has no home directory for the data: pass -data-dir or -temporary") from None
+    if sys.platform == "linux" and os.geteuid() == 0 and home == Path("/root"):
+        return Path("/var/lib/orch-dev")  # root runs tasks as other users, who cannot enter /root
+    usual = {"darwin": "Library/Application Support", "win32": "AppData/Local"}.get(sys.platform, ".local/state")
+    return home / usual / "orch" / "dev"
+
+
+@contextmanager
+def claimed(directory: Path) -> Iterator[Path]:
+    """The directory, locked before a second cluster could store its settings there. Raises: StorageError."""
+    lock = lock_directory(directory)
+    try:
+        yield own_directory(directory, mode=0o711)
+    finally:
+        os.close(lock)
+
+
+def stored_names(directory: Path) -> set[str]:
+    """The names of the settings that the last start has stored. Raises: StorageError."""
+    copies = (read_settings(str(server)) for server in directory.glob("server-*"))
+    return {name for copy in copies if copy is not None for name in copy.values}
