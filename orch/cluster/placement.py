@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
@@ -40,8 +40,10 @@ def founding_plan(found: Inventory, layer: Layer, *, is_new: bool, names_data_di
     roles = {host: flag(one.layer, "server.enabled") for host, one in found.reports.items() if one.is_enabled}
     preferred = [host for host, role in roles.items() if role]
     others = [host for host, role in roles.items() if role is None]
-    candidates = preferred + sorted(others, key=lambda host: _transience(host, found.reports[host]))
-    count = int(layer["servers"].value) if "servers" in layer else len(preferred) if len(preferred) in (3, 5) else 1
+    others.sort(key=lambda host: _transience(host, found.reports[host]))
+    lasting = [host for host in others if not is_spot(host) and not is_autoscaled(host, found.reports[host])]
+    candidates = list(dict.fromkeys((*_one_per_machine(preferred), *preferred, *_one_per_machine(lasting), *others)))
+    count = int(layer["servers"].value) if "servers" in layer else _default_count(preferred, lasting)
     if count > len(candidates):
         raise UserError(
             f"{count} servers were requested, but Ray has {len(candidates)} host(s) that may run a server: every "
@@ -49,6 +51,21 @@ def founding_plan(found: Inventory, layer: Layer, *, is_new: bool, names_data_di
         )
     chosen = tuple(host.resource for host in candidates[:count])
     return Identity(server_id=1, cluster_id=secrets.token_hex(8), voters=tuple(range(1, count + 1)), hosts=chosen)
+
+
+def _default_count(preferred: Sequence[Host], lasting: Sequence[Host]) -> int:
+    """Hosts that the operator has marked for servers are the only ones that count, as `orch agent` relies on."""
+    if len(preferred) in (3, 5):
+        return len(preferred)
+    return 3 if len(_one_per_machine(preferred or lasting)) >= 3 else 1
+
+
+def _one_per_machine(hosts: Sequence[Host]) -> list[Host]:
+    """Raylets that share an address fail together."""
+    first: dict[str, Host] = {}
+    for host in hosts:
+        first.setdefault(host.address, host)
+    return list(first.values())
 
 
 def is_spot(host: Host) -> bool:

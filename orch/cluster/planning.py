@@ -97,6 +97,8 @@ def make_plan(changes: Changes, warn: Warn) -> Plan:
         _check_dedicated_options(layer, named, warn)
     founding = founding_plan(_with_clients(found), layer, is_new=changes.is_new, names_data_dir="data_dir" in named)
     places = planned_places(founding, found) if founding else found.places
+    if founding and len(places) > 1:
+        layer = {"servers": Setting(value=str(len(places)), source="the hosts of the first `orch up`"), **layer}
     if changes.is_new and not founding:
         warn(f"-new has no effect: {found.data_dir} holds a cluster. For an empty cluster, choose another -data-dir")
     if not founding and (problems := list(_fixed_settings(found, before, layer, named))):

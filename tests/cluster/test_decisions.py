@@ -124,6 +124,39 @@ def prepare_servers(data: Path, *servers: tuple[int, str]) -> None:
         prepare(str(data / f"server-{host}"), Identity(server_id=server, cluster_id=name, voters=(1, 2, 3)))
 
 
+SPOT, WORKER = {"ray.io/market-type": "spot"}, {"ray.io/node-group": "workers"}
+
+
+@pytest.mark.parametrize(
+    ("labels", "flags", "count"),
+    [
+        ({}, {}, 3),
+        ({}, {"servers": 1}, 1),
+        (SPOT, {}, 1),
+        (WORKER, {}, 1),
+        ({"orch/server": "false"}, {}, 1),
+        ({"orch/server": "true"}, {}, 1),
+    ],
+)
+def test_three_lasting_hosts_get_three_servers(
+    site: Site, labels: dict[str, str], flags: dict[str, object], count: int
+) -> None:
+    site.labels["c"] = labels
+    assert len(site.up({"data_dir": site.data, "http_port": free_port(), **flags}).servers) == count
+    site.labels["c"] = {}
+    assert len(site.up().servers) == count
+
+
+def test_raylets_on_one_machine_count_as_one_host(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    addresses = {"a": "10.0.0.1", "b": "10.0.0.1", "c": "10.0.0.2"}
+    monkeypatch.setattr(supervisor, "hosts", lambda: tuple(Host(f"orch_host_{n}", at) for n, at in addresses.items()))
+    assert len(site.up({"data_dir": site.data, "http_port": free_port()}).servers) == 1
+    (site.root / "d" / "etc").mkdir(parents=True)
+    addresses["d"] = "10.0.0.3"
+    running = site.up({"data_dir": site.root / "other", "http_port": free_port()}, is_new=True)
+    assert running.servers == ("10.0.0.1", "10.0.0.2", "10.0.0.3")
+
+
 def test_a_bare_up_restores_every_setting(site: Site) -> None:
     site.found({"servers": 3, ACL: 1, "datacenter": "east", "option.driver.raw_exec.enable": 1, "meta.a": 1})
     before = dict(site.started)
@@ -184,7 +217,7 @@ def test_data_of_the_first_release_keeps_its_acls(site: Site) -> None:
 
 
 def test_a_missing_data_directory_does_not_become_an_empty_cluster(site: Site) -> None:
-    site.found()
+    site.found({"servers": 1})
     site.data.rename(site.root / "unmounted")
     site.rejects("kept its data in .*data, which now holds none")
     (site.root / "unmounted").rename(site.data)
@@ -248,7 +281,7 @@ def test_a_port_in_use_is_reported_before_a_cluster_is_created(site: Site, monke
 
 
 def test_changes_to_creation_only_settings_are_rejected_by_name(site: Site) -> None:
-    site.found()
+    site.found({"servers": 1})
     site.rejects("cannot change the number of servers to 3.*add-peer", {"servers": 3})
     site.rejects("cannot change the region", {"region": "eu"})
 
@@ -384,7 +417,7 @@ def test_a_bad_server_host_does_not_keep_the_others_down(site: Site) -> None:
 
 
 def test_a_new_host_with_bootstrap_expect_is_told_to_add_its_server(site: Site) -> None:
-    site.found()
+    site.found({"servers": 1})
     site.write("b", "server { enabled = true  bootstrap_expect = 3 }")
     site.up()
     assert any("add-peer -host=b" in warning for warning in site.warnings)

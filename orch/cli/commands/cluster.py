@@ -51,7 +51,7 @@ _MAPS: Final = {"meta": META, "option": OPTION, "server-option": SERVER_OPTION}
 @command(
     "[options]",
     ADDRESS,
-    option("servers", "Number of servers of a new cluster: 1, 3, 5 or 7.", "1", "n"),
+    option("servers", "Servers of a new cluster: 1, 3, 5 or 7. Default: 3 with three lasting hosts, or 1.", value="n"),
     option("data-dir", "Data directory on each host.", DEFAULT_DATA_DIR, "path"),
     option("http-host", "Address on which the HTTP API listens.", "127.0.0.1", "ip"),
     option("http-port", "Port of the HTTP API.", 4646, "port"),
@@ -79,7 +79,7 @@ def up(call: Call) -> None:
     tasks keep running. Each host may override settings in /etc/orch/*.hcl or with Ray labels.
 
     Example:
-      $ orch up -servers 3 -secure
+      $ orch up -secure
       $ orch up -config cluster.hcl
       $ orch up -unset meta.rack
     """

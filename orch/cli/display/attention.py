@@ -120,7 +120,8 @@ def _history(health: responses.HistoryHealth) -> Iterator[Item]:
 
 def _store_problems(health: responses.RunDataHealth) -> Iterator[Item]:
     details = ("operator", "api", "/v1/run-data/health")
-    for server in health.get("Servers") or ():
+    servers = health.get("Servers") or ()
+    for server in servers:
         name = f"server {server['ID']}"
         if server["IsFull"]:
             yield Item(f"{name} has no room for run data: free disk space, or purge finished jobs", ("usage",))
@@ -129,7 +130,8 @@ def _store_problems(health: responses.RunDataHealth) -> Iterator[Item]:
         elif server["IsMigrating"]:
             yield Item(f"{name} is converting the run data of an earlier release", details)
         elif server["LackingBytes"]:
-            yield Item(f"{name} is copying {size(server['LackingBytes'])} of run data from other servers", details)
+            source = "other servers" if len(servers) > 2 else "other servers; one more failure may lose that data"
+            yield Item(f"{name} is copying {size(server['LackingBytes'])} of run data from {source}", details)
         if server.get("FallbackBytes", 0) >= NOTABLE_FALLBACK_BYTES:
             yield Item(
                 f"{size(server['FallbackBytes'])} of run data took the slower path through {name} in the last hour, "

@@ -155,7 +155,7 @@ class ServerHealth(TypedDict, total=False):
 
 
 class HealthFinding(TypedDict):
-    """A problem of the servers: dead, lagging, degraded, disk, slow_disk, overload, certificate or tolerance."""
+    """A problem of the servers. `Kind` is a word such as dead, lagging, degraded, disk, tolerance or redundancy."""
 
     Kind: str
     ServerID: str

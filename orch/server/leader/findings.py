@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from collections import Counter
 from collections.abc import Container, Iterable, Iterator, Sequence
 from datetime import UTC, datetime
 from typing import Final, final
@@ -24,6 +25,7 @@ SLOW_DISK: Final = "slow_disk"
 OVERLOAD: Final = "overload"
 CERTIFICATE: Final = "certificate"
 TOLERANCE: Final = "tolerance"
+REDUNDANCY: Final = "redundancy"
 SERVER_KINDS: Final = (DEAD, LAGGING, DEGRADED, DISK, SLOW_DISK, OVERLOAD, CERTIFICATE)
 
 GRACE: Final = 5 * SECOND
@@ -31,6 +33,8 @@ GRACE: Final = 5 * SECOND
 LOG_AFTER: Final = 30 * SECOND
 """How long a finding lasts before it is logged. The servers of a cluster do not all start at once."""
 CERTIFICATE_NOTICE: Final = 14 * DAY
+_PRIVATE_RAY: Final = "127.0.0.1"
+"""No other host can join a Ray at this address, such as that of `orch dev`."""
 MAX_NAMED: Final = 5
 GIB: Final = 1 << 30
 LOW_SHARE: Final = 0.1
@@ -39,13 +43,42 @@ LOW_BYTES: Final = (2 * GIB, 50 * GIB)
 
 
 def findings(servers: Sequence[ServerHealth], tolerance: int, *, now: int) -> tuple[HealthFinding, ...]:
-    """The findings for each server, and the failure tolerance if a server is dead or lags."""
+    """The findings for each server, the failure tolerance if a server is dead or lags, and what one failure costs."""
     leader = next((one.facts for one in servers if one.facts.is_leader), ServerFacts(id=0))
     listed = [finding for server in servers for finding in _of_server(server, leader, now)]
     listed += _slow_disks(servers)
     if any(finding.kind in (DEAD, LAGGING) for finding in listed):
         listed.append(_tolerance(servers, tolerance))
+        if not tolerance:
+            return tuple(listed)
+    if message := _single_failure([one.facts for one in servers]):
+        listed.append(HealthFinding(kind=REDUNDANCY, message=message))
     return tuple(listed)
+
+
+def _single_failure(servers: Sequence[ServerFacts]) -> str:
+    """What the loss of one machine would cost, if that is data or the quorum. A dead server has no known machine."""
+    voters = [one for one in servers if one.is_voter]
+    machines = Counter(_machine(one) for one in voters if _machine(one))
+    if not machines:
+        return ""
+    ((machine, count),) = machines.most_common(1)
+    if len(voters) - count > len(voters) // 2 or (len(servers) == 1 and machine == _PRIVATE_RAY):
+        return ""
+    subject = "the only voting server runs" if len(voters) == 1 else f"{count} of {len(voters)} voting servers run"
+    if len(voters) == 2 and count == 1:
+        risk = "there are only 2 voting servers: the loss of either stops all writes"
+    elif all(_machine(one) == machine for one in servers):
+        loss = "jobs, variables, history and the run data that is not in a bucket"
+        risk = f"{subject} on {machine}: the cluster stops with that host, which has the only copy of {loss}"
+    else:
+        risk = f"{subject} on {machine}: the loss of that host stops all writes"
+    return f"{risk}. Spread the servers over three hosts with `orch operator raft add-peer -host=HOST`"
+
+
+def _machine(facts: ServerFacts) -> str:
+    """The address of the server's host in Ray, which several raylets may share."""
+    return facts.watched_at.rpartition(":")[0]
 
 
 def _name(facts: ServerFacts) -> str:

@@ -44,6 +44,31 @@ def judged(is_healthy=True, since=NOW - MINUTE, **facts):
     return findings(health, int(is_healthy), now=NOW)
 
 
+@pytest.mark.parametrize(
+    ("machines", "expected"),
+    [
+        ("a", "the only voting server runs on a: the cluster stops with that host, which has the only copy of jobs"),
+        ("a +b", "the only voting server runs on a: the loss of that host stops all writes"),
+        ("a b", "there are only 2 voting servers: the loss of either stops all writes"),
+        ("a b b", "2 of 3 voting servers run on b: the loss of that host stops all writes"),
+        ("a a a", "3 of 3 voting servers run on a: the cluster stops with that host, which has the only copy"),
+        ("a a b c", "2 of 4 voting servers run on a: the loss of that host stops all writes"),
+        ("a b c", ""),
+        ("a a b b c", ""),
+        ("127.0.0.1", ""),
+    ],
+)
+def test_a_finding_says_what_the_loss_of_one_host_costs(machines, expected):
+    """A `+` marks a non-voter."""
+    servers = [
+        ServerFacts(id=number, watched_at=f"{name.lstrip('+')}:{number}", is_voter=name[0] != "+")
+        for number, name in enumerate(machines.split(), 1)
+    ]
+    found = findings([ServerHealth(facts=one, is_healthy=True) for one in servers], 0, now=NOW)
+    shown = [(one.kind, one.is_critical, one.message[: len(expected)]) for one in found]
+    assert shown == [("redundancy", False, expected)] * bool(expected)
+
+
 def test_an_unhealthy_server_is_named_with_the_remaining_tolerance():
     assert not judged() and not judged(is_healthy=False, since=NOW - SECOND)
     assert [one.message for one in judged(is_healthy=False, last_index=52)] == [
