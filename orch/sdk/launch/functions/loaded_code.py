@@ -94,7 +94,9 @@ def _outline(code: CodeType) -> list[object]:
             argument = positions.get(argument)
         elif instruction.opcode in dis.hasconst:
             argument = _constant(code.co_consts[instruction.arg or 0])
-        outline.append((instruction.opname.replace("LOAD_METHOD", "LOAD_ATTR"), argument))
+        elif (instruction.opname, argument) == ("STORE_NAME", "__firstlineno__"):
+            outline.pop()  # a class notes its line, which a comment above it changes
+        outline.append((instruction.opname, argument))
     return outline
 
 
