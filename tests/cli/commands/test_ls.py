@@ -113,7 +113,8 @@ def test_a_cause_is_one_short_line_and_collected_jobs_count(member, monkeypatch)
     member.queue("a")
 
     def with_cause(listing):
-        return {**listing, "Jobs": with_fields(Cause="long\n  " * 99)(listing["Jobs"]), "CollectedCount": 4}
+        queued = with_fields(State="queued", Cause="long\n  " * 99)
+        return {**listing, "Jobs": queued(listing["Jobs"]), "CollectedCount": 4}
 
     respond(monkeypatch, "/v1/runs/list", with_cause)
     shown = member("ls -region global")

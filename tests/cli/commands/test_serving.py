@@ -99,7 +99,8 @@ def test_status_names_a_sleeping_endpoint(member):
     member.cluster.submit({**job, "Namespace": member.namespace, "NodePool": "empty"})
     member("job scale -detach idle 0")
     wait_until(lambda: "sleeping" in member("endpoint list").out)
-    assert "running (sleeping)" in member("job status").out and "jobs: 1 sleeping" in member("status").out
+    wait_until(lambda: "running (sleeping)" in member("job status").out)  # the job's health follows its count
+    assert "jobs: 1 sleeping" in member("status").out
     assert fields(member("job status idle").out)["Status"] == "running (sleeping)"
     assert "sleeping" not in member("status", program="nomad").out
 

@@ -38,7 +38,9 @@ def test_truncation_at_any_offset_keeps_the_complete_frames(payloads: list[bytes
 def test_any_flipped_bit_is_detected(payloads: list[bytes], draw: st.DataObject, room: int) -> None:
     data, _ = written(payloads)
     data += bytes(room)
-    data[draw.draw(st.integers(START, len(data) - room - 1), "byte")] ^= 1 << draw.draw(st.integers(0, 7), "bit")
+    data[draw.draw(st.integers(START, len(data) - room - 1), label="byte")] ^= 1 << draw.draw(
+        st.integers(0, 7), label="bit"
+    )
     with pytest.raises(Damage):
         read_frames(bytes(data), START)
 
@@ -46,8 +48,8 @@ def test_any_flipped_bit_is_detected(payloads: list[bytes], draw: st.DataObject,
 @given(PAYLOADS, st.data())
 def test_overwritten_bytes_never_read_back_as_different_payloads(payloads: list[bytes], draw: st.DataObject) -> None:
     data, _ = written(payloads)
-    place = draw.draw(st.integers(START, len(data) - 1), "place")
-    wrong = draw.draw(st.binary(min_size=1, max_size=SECTOR), "wrong")[: len(data) - place]
+    place = draw.draw(st.integers(START, len(data) - 1), label="place")
+    wrong = draw.draw(st.binary(min_size=1, max_size=SECTOR), label="wrong")[: len(data) - place]
     data[place : place + len(wrong)] = wrong
     try:
         found = read_frames(bytes(data), START)

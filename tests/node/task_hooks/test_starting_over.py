@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from orch.model.errors import BadRequest
+from orch.model.errors import Forbidden
 from orch.model.run_data.generations import find_generation, resume_records
 from tests.node.task_hooks.runs import CHECKPOINT, OUTPUT, text_files
 from tests.support.cases import cases
@@ -94,7 +94,7 @@ def test_files_that_the_store_lacks_are_set_aside(runs, has_rebooted):
     if has_rebooted:
         task.restart_agent(has_rebooted=True)
     else:
-        runs.fail_requests(BadRequest("rejected"))
+        runs.fail_requests(Forbidden("rejected"))
         task.exit(1)
         runs.fail_requests(None, seconds=0)
     assert task.start().files() == UPLOAD
