@@ -66,6 +66,13 @@ def test_the_lineage_of_a_version_has_the_other_inputs_of_its_descendants(team):
     assert [one["Ref"] for one in lineage] == ["corpus@1", "model@1", "base@1"]
 
 
+@pytest.mark.parametrize("settings", [{}, {"array": "0"}])
+def test_a_run_publishes_no_repository(team, settings):
+    script = "mkdir -p out/.git out/inner; echo login | tee out/.git/config out/inner/.git; echo 1 > out/weights"
+    team.run(script, publish=["model:out"], **settings).wait("complete")
+    assert list(team.read("model").values()) == [b"1\n"]
+
+
 def test_publishing_stores_no_second_copy_and_does_not_keep_the_checkpoint(team):
     script = "mkdir out; head -c 3000000 /dev/urandom > out/w; head -c 2000000 /dev/urandom > ckpt/state"
     job = team.submit("train", script, {"Publish": ["model:local/out"], "Checkpoint": "local/ckpt"}).wait("complete")

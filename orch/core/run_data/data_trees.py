@@ -36,6 +36,33 @@ def subtree(manifest: Manifest, root: bytes) -> Manifest:
     )
 
 
+def published_tree(manifest: Manifest, root: bytes) -> Manifest:
+    """The `subtree` that becomes a version. `.git` stays out, since it may hold a login and deleted secrets.
+
+    Raises: BadRequest.
+    """
+
+    def kept(entries: Iterable[Entry]) -> tuple[Entry, ...]:
+        return tuple(entry for entry in entries if not is_in_git(entry.path))
+
+    rest = replace(
+        manifest, entries=kept(manifest.entries), removed=kept(manifest.removed), unchanged=kept(manifest.unchanged)
+    )
+    tree = subtree(rest, root)
+    for entry in tree.stored_entries:
+        if entry.kind is Kind.SYMLINK and is_in_git(entry.target):
+            raise BadRequest(
+                f"the link {shown(entry.path)} leads into .git, which no version holds: "
+                "write the file itself there, as `cp -L` does"
+            )
+    return tree
+
+
+def is_in_git(path: bytes) -> bool:
+    """Whether the path is a `.git`, or lies below one."""
+    return b"/.git/" in b"/" + path + b"/"
+
+
 def _target(manifest: Manifest, link: Entry, root: bytes) -> bytes:
     directory = parent_of(link.path)
     path = posixpath.normpath(manifest.linked_path(link) or posixpath.join(directory, link.target))

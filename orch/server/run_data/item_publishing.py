@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from orch.common.run_data.transfer import Sender
 from orch.core.run_data import manifest as manifests
 from orch.core.run_data import protocol
-from orch.core.run_data.data_trees import subtree
+from orch.core.run_data.data_trees import published_tree
 from orch.core.run_data.item_manifests import outputs_by_item, with_item_names
 from orch.core.run_data.manifest import Entry, Manifest
 from orch.model.errors import BadRequest, DataLost
@@ -98,7 +98,7 @@ def _joined(job: Job, publish: Publish, outputs: Sequence[tuple[int, Entry]]) ->
     own = [
         (index, entry)
         for index in sorted(by_item)
-        for entry in subtree(Manifest(entries=tuple(by_item[index])), root).entries
+        for entry in published_tree(Manifest(entries=tuple(by_item[index])), root).entries
     ]
     if isinstance(kind := kind_of(job), ArrayRun) and kind.item_directories:
         entries = [replace(entry, path=b"item-%d/%s" % (index, entry.path)) for index, entry in own]

@@ -2,7 +2,7 @@
 
 import pytest
 
-from orch.core.run_data.data_trees import contest_warning, subtree, tree_entries
+from orch.core.run_data.data_trees import contest_warning, published_tree, subtree, tree_entries
 from orch.core.run_data.manifest import Entry, Kind, Manifest
 from orch.model.errors import BadRequest, NotFound
 
@@ -66,3 +66,17 @@ def test_the_working_directory_beats_local_and_a_written_file_beats_its_upload()
     written = (Entry(b"local/out/other"), Entry(b"local/code/out/a", size=2))
     generation = Manifest(entries=written, unchanged=(Entry(b"local/code/out/a", size=1),))
     assert tree_entries([generation], "out") == [Entry(b"a", size=2)]
+
+
+def test_a_version_has_no_repository():
+    names = (b".git/config", b".gitignore", b"inner/.git", b"model.git")
+    files = [Entry(b"local/out/" + name) for name in names]
+    link = Entry(b"local/out/.git/objects", Kind.SYMLINK, target=b"/elsewhere")
+    tree = published_tree(Manifest(entries=(*files, link), unchanged=(Entry(b"local/out/.git/HEAD"),)), b"local/out")
+    assert [entry.path for entry in tree.stored_entries] == [b".gitignore", b"model.git"]
+
+
+def test_a_published_link_into_a_repository_is_rejected():
+    link = Entry(b"local/out/a/data", Kind.SYMLINK, target=b"../.git/annex/objects/x")
+    with pytest.raises(BadRequest, match=r"a/data leads into \.git"):
+        published_tree(Manifest(entries=(link,)), b"local/out")

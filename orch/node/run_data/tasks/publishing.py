@@ -23,7 +23,7 @@ from msgspec.structs import replace
 from orch.common.run_data.packing import Packer, Read, unpack
 from orch.common.run_data.transfer import Sender, read_ranks
 from orch.core.run_data import input_links, protocol
-from orch.core.run_data.data_trees import check_ranks, subtree, tree_entries
+from orch.core.run_data.data_trees import check_ranks, published_tree, tree_entries
 from orch.core.run_data.manifest import Entry, Kind, Manifest, merge
 from orch.core.run_data.tree import shown
 from orch.model.errors import BadRequest
@@ -110,7 +110,7 @@ class LinkedInputs:
     def subtree(self, part: Manifest, root: bytes, sender: Sender | None = None) -> Manifest:
         """The part's files below `root`, with the linked files in place of their links."""
         linked_files = self.linked_files(part, root, sender)
-        return subtree(input_links.with_files(part, linked_files), root)
+        return published_tree(input_links.with_files(part, linked_files), root)
 
     def linked_files(self, part: Manifest, root: bytes, sender: Sender | None = None) -> list[Entry]:
         """The files of inputs that links below `root` lead to.

@@ -39,6 +39,8 @@ class DataSettings(NamedTuple):
         for given in published:
             if given.path.endswith(":fresh"):  # or the run would fail only at its end, for lack of that directory
                 raise BadRequest(f"remove :fresh from {given}: a version has only what its run wrote")
+            if ".git" in Path(given.path).parts:
+                raise BadRequest(f"cannot publish {given}, because no version holds .git: name another directory")
         return cls(
             tuple(one._replace(path=_below(root, one.path, "the input's directory")) for one in inputs),
             tuple(one._replace(path=_below(root, one.path, "the published path")) for one in published),

@@ -13,6 +13,7 @@ from typing import Final, final
 from orch.common.run_data.packing import FileShrank, Packer
 from orch.common.run_data.remote import Remote
 from orch.common.run_data.transfer import Sender
+from orch.core.run_data.data_trees import is_in_git
 from orch.core.run_data.manifest import Entry, Kind, Manifest, chunks_of
 from orch.core.run_data.reuse import PackedFiles
 from orch.core.run_data.tree import ancestors
@@ -147,7 +148,7 @@ class DataUpload:
         """Add files whose chunks the namespace has, except where an added file or link takes their place."""
         present = {**{entry.path: entry.kind for entry in (*self._others, *self._stored)}, **dict.fromkeys(self._files)}
         leaves = {path for path, kind in present.items() if kind is not Kind.DIRECTORY}
-        wanted = (entry for entry in entries if _GIT.encode() not in entry.path.split(b"/"))
+        wanted = (entry for entry in entries if not is_in_git(entry.path))
         self._stored += (
             entry for entry in wanted if entry.path not in present and leaves.isdisjoint(ancestors([entry.path]))
         )
