@@ -85,7 +85,7 @@ def terminal(shell, tmp_path):
         ("./launcher train.py --nproc 1", "argv ['--nproc', '1']"),
         ('-- "python train.py"', "argv []"),
         ("train.py --verbose --json", "argv ['--verbose', '--json']"),
-        ("-time-limit 2d -env HOME_TOWN -env-file vars printenv HOME_TOWN A", "Ulm\nb c"),
+        ("-time-limit 2d -env HOME_TOWN -env-file vars -exclude vars printenv HOME_TOWN A", "Ulm\nb c"),
     ],
 )
 def test_a_program_is_queued_and_then_runs(terminal, line, seen):

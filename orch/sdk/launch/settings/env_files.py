@@ -3,42 +3,52 @@
 from __future__ import annotations
 
 import io
-from collections import ChainMap
+import logging
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
+from typing import Final
 
 from dotenv.parser import Binding, parse_stream
 from dotenv.variables import Atom, Variable, parse_variables
 
 from orch.model.errors import BadRequest
 from orch.sdk.launch.settings.run_inputs import VARIABLE_NAME
+from orch.sdk.launch.transfers import listed
 from orch.task.late_variables import OWN_NAMES, late_reference
 from orch.task.user_text import NotText, decode_text
 
+log: Final = logging.getLogger("orch.sdk")
+
 
 def read_env_files(paths: Sequence[Path], given: Mapping[str, str], shell: Mapping[str, str]) -> dict[str, str]:
-    """The files' variables. A reference is looked up in `given`, in the earlier lines, and then in `shell`.
+    """The files' variables. As with `load_dotenv()`, the `shell` overrides the files, also in a reference.
+
+    A reference is first looked up in `given`.
 
     Raises: BadRequest, which shows no value.
     """
-    variables: dict[str, str] = {}
+    inherited = {name: value for name, value in shell.items() if name not in OWN_NAMES}
+    written: dict[str, str | None] = {}
     for path in paths:
         for name, value in _assignments(path):
             if value is not None:
-                known = ChainMap(dict(given), variables)
-                variables[name] = "".join(_resolved(atom, known, shell) for atom in parse_variables(value))
-            elif name in shell and name not in OWN_NAMES:
-                variables[name] = shell[name]
-    return variables
+                known = {**written, **inherited, **given}
+                written[name] = "".join(_resolved(atom, known) for atom in parse_variables(value))
+            elif name not in OWN_NAMES:
+                written[name] = None
+    replaced = [name for name, value in written.items() if value not in (None, inherited.get(name, value))]
+    if replaced := [name for name in replaced if name not in given]:
+        log.warning("Your shell overrides these variables of the env file: %s", listed(replaced))
+    values = {name: inherited.get(name, value) for name, value in written.items()}
+    return {name: value for name, value in values.items() if value is not None}
 
 
-def _resolved(atom: Atom, known: Mapping[str, str], shell: Mapping[str, str]) -> str:
+def _resolved(atom: Atom, known: Mapping[str, str | None]) -> str:
     if not isinstance(atom, Variable) or atom.name in known:
         return atom.resolve(known)
-    is_from_node = atom.name.startswith(("NOMAD_", "ORCH_")) and atom.name not in shell
-    if atom.name in OWN_NAMES or is_from_node:
+    if atom.name in OWN_NAMES or atom.name.startswith(("NOMAD_", "ORCH_")):
         return late_reference(atom.name, atom.default or "")
-    return atom.resolve(shell)
+    return atom.resolve(known)
 
 
 def _assignments(path: Path) -> Iterator[tuple[str, str | None]]:

@@ -25,7 +25,7 @@ from orch.sdk.launch.settings.run_data_settings import DataSettings
 from orch.sdk.launch.settings.run_devices import device_settings
 from orch.sdk.launch.settings.run_inputs import Volume, inside, output_name
 from orch.sdk.launch.settings.run_names import command_line, new_job_id
-from orch.sdk.launch.settings.run_variables import SECRET_BLOCK, RunVariables, variables_of
+from orch.sdk.launch.settings.run_variables import SECRET_BLOCK, RunVariables, env_files_of, variables_of
 from orch.sdk.launch.uploads import git_state, upload
 from orch.sdk.launch.uploads.git_directory import git_directory
 from orch.sdk.launch.uploads.libraries import SAVING, saving_package
@@ -232,8 +232,11 @@ class RunOptions:
         exclude = [*self.settings.get("exclude", ()), *hidden]
         written = [*(one.path for one in self._data.published), *filter(None, [checkpoint])]
         whole = self.uploads_directory and self.is_whole
+        env_files = env_files_of(self.settings, self.root)
         try:
-            tree = survey(self.root, needed, whole=whole, include=include, exclude=exclude, written=written)
+            tree = survey(
+                self.root, needed, whole=whole, include=include, exclude=exclude, written=written, env_files=env_files
+            )
             further = further_files(further, into=tree)
         except OSError as error:
             raise BadRequest(f"cannot upload {self.root}: {error}; omit the file with -exclude or exclude=") from error

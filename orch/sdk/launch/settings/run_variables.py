@@ -83,7 +83,8 @@ def variables_of(settings: RunSettings, root: Path, shell: Mapping[str, str]) ->
     public = {name: _with_late_references(value) for name, value in env.items() if name not in named}
     if not settings.get("regions"):  # where a written value is the only way to pass a variable
         secrets |= {name: env[name] for name in public if _is_from_shell(name, env[name], shell)}
-    from_files = _read_files(settings, root, RunVariables(public, secrets), shell)
+    present = {name: value for name, value in shell.items() if value or name not in named}
+    from_files = _read_files(settings, root, RunVariables(public, secrets), present)
     for name in named:
         if name in secrets or name in from_files:
             continue
@@ -128,9 +129,13 @@ def _is_from_shell(name: str, value: object, shell: Mapping[str, str]) -> bool:
     return bool(shell_values_in(value.encode(errors="surrogatepass"), shell, name.__eq__))
 
 
+def env_files_of(settings: RunSettings, root: Path) -> list[Path]:
+    files = settings.get("env_file") or ()
+    return [root / file for file in ([files] if isinstance(files, str | Path) else files)]
+
+
 def _read_files(settings: RunSettings, root: Path, given: RunVariables, shell: Mapping[str, str]) -> dict[str, str]:
-    files = settings.get("env_file")
-    if not files:
+    if not (paths := env_files_of(settings, root)):
         return {}
     from orch.sdk.launch.settings.env_files import read_env_files
 
@@ -139,5 +144,4 @@ def _read_files(settings: RunSettings, root: Path, given: RunVariables, shell: M
         name: value if isinstance(value, str) and "${" not in value else late_reference(name)
         for name, value in given.public.items()
     }
-    paths = [root / file for file in ([files] if isinstance(files, str | Path) else files)]
     return read_env_files(paths, {**public, **given.secrets}, shell)

@@ -15,9 +15,9 @@ from orch.sdk.launch.uploads.git_state import checkout_of, git_names
 
 CREDENTIALS: Final = "untracked credential files"
 INVITATIONS: Final = "invitations, which hold a token"
-_ADVICE: Final = (
-    "to pass a file's variables to a run, use -env-file FILE; to upload a file, use -include FILE or include=[FILE]"
-)
+ENV_FILES: Final = "env files, whose variables the run gets"
+_PASSING: Final = "to pass a file's variables to a run, use -env-file FILE"
+_INCLUDING: Final = "to upload a file, use -include FILE or include=[FILE]"
 _NAMES: Final = re.compile(
     r"\.(env|envrc|secrets?)([-_.].+)?|id_(rsa|dsa|ecdsa|ed25519)([-_.].+)?|[._]netrc"
     r"|\.(npmrc|pypirc|pgpass|my\.cnf|htpasswd|git-credentials|dockercfg|s3cfg|boto|vault-token|databrickscfg)"
@@ -71,7 +71,9 @@ def is_invitation(path: str, name: str) -> bool:
         return INVITATION_BEGIN.encode() in file.read(_INVITATION_BYTES).replace(b"\0", b"")  # also in UTF-16
 
 
-def not_uploaded(reason: str, names: Sequence[str]) -> str:
+def not_uploaded(reason: str, names: Sequence[str], *, suggests_env_file: bool = False) -> str:
     """The line that tells the user what stays behind."""
     line = f"Not uploaded ({reason}): {listed(names)}"
-    return f"{line}; {_ADVICE}" if reason == CREDENTIALS else line
+    if reason == CREDENTIALS and suggests_env_file:
+        line += f"; {_PASSING}"
+    return f"{line}; {_INCLUDING}" if reason in (CREDENTIALS, ENV_FILES) else line

@@ -21,6 +21,7 @@ from orch.sdk.launch.settings.run_inputs import inside
 from orch.sdk.launch.transfers import KEPT, PARTIAL, listed, parents
 from orch.sdk.launch.uploads.credentials import (
     CREDENTIALS,
+    ENV_FILES,
     INVITATIONS,
     is_invitation,
     is_named_like_credentials,
@@ -70,6 +71,8 @@ class Tree:
     """The files that the user has named, or that the run needs. They travel even if they hold credentials."""
     written: frozenset[str] = frozenset()
     """The published paths and the checkpoint directory. Of their content, only what `include` names travels."""
+    env_files: frozenset[Stamp] = frozenset()
+    """The files whose values are the run's secrets. A stamp finds such a file under any name."""
 
     def __contains__(self, name: str) -> bool:
         return name in self.files or name in self.directories or name in self.links
@@ -119,7 +122,7 @@ class Tree:
         lines = []
         for reason, names in by_reason.items():
             advice = _INCLUDING if reason in (_IGNORED, _LEAVING, _WRITTEN) else ""
-            lines.append(not_uploaded(reason, names) + advice)
+            lines.append(not_uploaded(reason, names, suggests_env_file=not self.env_files) + advice)
         if self.unused_excludes:
             lines.append(f"Warning: nothing to exclude matches {listed(self.unused_excludes)}")
         if self.overruled_excludes:
@@ -167,9 +170,16 @@ def further_files(files: Mapping[str, bytes | Path], *, into: Tree) -> dict[str,
     decided = {key for key, name in names.items() if name in into or into.excludes(name)}
     for key in sorted(names.keys() - decided):
         into.check_unwritten(names[key])
-    withheld = untracked({key: path for key, path in local.items() if key not in decided and _holds_credentials(path)})
-    into.skipped.update({names.get(key, str(local[key])): CREDENTIALS for key in withheld})
+    undecided = {key: path for key, path in local.items() if key not in decided}
+    suspects = {key: path for key, path in undecided.items() if _holds_credentials(path)}
+    withheld = dict.fromkeys(untracked(suspects), CREDENTIALS)
+    withheld |= {key: ENV_FILES for key, path in undecided.items() if _is_env_file(path, into)}
+    into.skipped.update({names.get(key, str(local[key])): reason for key, reason in withheld.items()})
     return {key: content for key, content in files.items() if key not in withheld}
+
+
+def _is_env_file(path: Path, tree: Tree) -> bool:
+    return bool(tree.env_files) and os.path.isfile(path) and stamp_of(path.stat()) in tree.env_files
 
 
 def _holds_credentials(path: Path) -> bool:
@@ -187,17 +197,19 @@ def survey(
     include: Sequence[str | Path] = (),
     exclude: Sequence[str | Path] = (),
     written: Collection[str] = (),
+    env_files: Sequence[Path] = (),
 ) -> Tree:
     """The content to upload. `needed` are files and directories to upload even if they are ignored or excluded, or if
     the `whole` directory is not wanted. Of `include` and `exclude` the longer path decides, and `exclude` wins a tie.
-    An untracked credential file is uploaded only if `include` or `needed` has the file itself. The `written`
-    directories travel empty, unless `include` names such a directory or its files.
+    An untracked credential file, or one of the `env_files`, is uploaded only if `include` or `needed` has the file
+    itself. The `written` directories travel empty, unless `include` names such a directory or its files.
 
     Raises: BadRequest, OSError.
     """
     if not root.is_dir():
         raise BadRequest(f"the working directory {root} does not exist")
-    tree = Tree(root.resolve(), written=frozenset(written))
+    stamps = frozenset(stamp_of(path.stat()) for path in env_files if path.exists())
+    tree = Tree(root.resolve(), written=frozenset(written), env_files=stamps)
     for pattern in exclude:
         _exclude(pattern, into=tree)
     if whole or tree.root in needed:
@@ -213,13 +225,22 @@ def survey(
             if tree.excludes(name):
                 tree.overruled_excludes.append(name)
             _add_named(name, Ignored(path, f"{name}/", tree.root) if path.is_dir() else None, into=tree)
+    _withhold_secrets(tree)
+    _drop_loose_links(tree)
+    tree.skipped = {name: reason for name, reason in tree.skipped.items() if name not in tree}
+    return tree
+
+
+def _withhold_secrets(tree: Tree) -> None:
+    if tree.env_files:
+        for name in [name for name, stamp in tree.files.items() if stamp in tree.env_files and name not in tree.named]:
+            del tree.files[name]
+            tree.skipped[name] = ENV_FILES
+        tree.skipped |= {name: ENV_FILES for name in tree.skipped if _is_env_file(tree.root / name, tree)}
     suspects = [name for name in tree.files if is_named_like_credentials(name) and name not in tree.named]
     for name in untracked({name: tree.root / name for name in suspects}):
         del tree.files[name]
         tree.skipped[name] = CREDENTIALS
-    _drop_loose_links(tree)
-    tree.skipped = {name: reason for name, reason in tree.skipped.items() if name not in tree}
-    return tree
 
 
 def _drop_loose_links(tree: Tree) -> None:

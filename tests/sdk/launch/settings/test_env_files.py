@@ -16,7 +16,9 @@ from orch.sdk.launch.settings.env_files import read_env_files
 ENV = """# comment\nexport A=1 # note\nB = 'x # y'\n\nC="two\nlines\\t\\""\nURL=a#b=c\nEMPTY=\nOWN\nABSENT\n"""
 SHELL = {"OWN": "mine"}
 PIECES = ["${A}", "${B:-b}", "${OWN}", "${UNSET}", "$A", "${", "}", "\\$", "\\n", "\\\\", " #", "x", "é"]
-LINES = st.tuples(st.sampled_from("AB"), st.sampled_from(["", "'", '"']), st.lists(st.sampled_from(PIECES), max_size=4))
+LINES = st.tuples(
+    st.sampled_from(["A", "B", "OWN"]), st.sampled_from(["", "'", '"']), st.lists(st.sampled_from(PIECES), max_size=4)
+)
 reusing_the_directory = settings(suppress_health_check=[HealthCheck.function_scoped_fixture])
 
 
@@ -44,6 +46,20 @@ def test_the_values_are_those_of_load_dotenv(read, lines):
         load_dotenv(stream=io.StringIO(text))
         expected = dict(os.environ)
     assert {**SHELL, **read(text)} == expected
+
+
+@pytest.mark.parametrize("text", ["OWN=file\nA=${OWN}", "A=1\nA\nB=${A:-unused}", "OWN=\nOWN\nA=${OWN}"])
+def test_the_shell_and_a_bare_name_decide_as_in_load_dotenv(read, text):
+    with patch.dict(os.environ, SHELL, clear=True):
+        load_dotenv(stream=io.StringIO(text))
+        expected = dict(os.environ)
+    assert {**SHELL, **read(text)} == expected
+
+
+def test_an_overridden_variable_is_named_without_its_values(read, caplog):
+    read("OWN=mine")
+    read("OWN=file")
+    assert caplog.messages == ["Your shell overrides these variables of the env file: OWN"]
 
 
 @pytest.mark.parametrize("line", ['A="private', "A='private'x", "private+key=", "A: private", "A=private\0"])

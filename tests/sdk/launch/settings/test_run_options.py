@@ -244,6 +244,13 @@ def test_only_include_uploads_what_is_published_or_checkpointed_by(run, space, t
     assert not any(name in note for name in uploaded) and "use -include PATH" in note
 
 
+def test_a_tracked_env_file_is_not_uploaded_either(run, space, tmp_path):
+    write(tmp_path, {"main.py": "x", "prod.vars": "KEY=private"})
+    for words in (("init", "-q"), ("add", "."), ("commit", "-qm", "first")):
+        git(tmp_path, *words)
+    assert code_of(space, run(env_file="prod.vars")) == ["main.py"]
+
+
 def test_a_repository_gives_its_commit_and_says_which_files_are_the_projects(run, space, tmp_path, caplog):
     write(tmp_path, {"data/labels.json": "{}", "data/.gitkeep": ""})
     for words in (("init", "-q"), ("add", "."), ("commit", "-qm", "first")):

@@ -39,7 +39,7 @@ def variables(tmp_path):
         {"C": "flag"},
         {"A": "first", "B": "first2"},
     ),
-    a_file_wins_over_the_shell=({"env_file": "token"}, {}, {"TOKEN": "filed", "URL": "db/filed"}),
+    the_shell_wins_over_a_file=({"env_file": "token"}, {}, {"TOKEN": SHELL["TOKEN"], "URL": f"db/{SHELL['TOKEN']}"}),
     a_named_secret_wins_over_a_file=(
         {"env_file": "token", "secrets": ["TOKEN"]},
         {},

@@ -69,6 +69,20 @@ def test_only_the_file_itself_includes_a_credential_file(root, include, files):
     assert (list(tree.files), tree.links) == (files, {})
 
 
+@cases("name, rules", any_name=("prod.vars", ""), a_usual_name=(".env", ""), ignored=("prod.vars", "*.vars"))
+def test_an_env_file_stays_behind_under_all_its_names(root, name, rules):
+    write(root, {name: "KEY=private", ".gitignore": rules, "a.key": "x"})
+    (root / "hard").hardlink_to(root / name)
+    (root / "soft").symlink_to(name)
+    tree = survey(root, env_files=[root / "soft"])
+    assert (list(tree.files), tree.links) == ([".gitignore"], {})
+    assert further_files({"code/pkg/copy": root / name}, into=tree) == {}
+    notes = "\n".join(tree.notes())
+    assert f"Not uploaded (env files, whose variables the run gets): {name}" in notes.replace("hard, ", "")
+    assert "a.key" in notes and "-env-file" not in notes
+    assert name in survey(root, include=[name], env_files=[root / name]).files
+
+
 def test_a_file_that_the_run_needs_travels_whatever_its_name(root):
     create(root, "needs.env", "lib/.env")
     assert list(survey(root, (root / "needs.env", root / "lib")).files) == ["needs.env"]
