@@ -222,7 +222,10 @@ async def warm_cluster(
             for one in peers:
                 stack.enter_context(started(server_command(nomad, directory, one, peers)))
         http = leader_among(ports)
-        session = aiohttp.ClientSession(f"http://{HOST}:{http}", timeout=aiohttp.ClientTimeout(total=None))
+        headers = Client(f"http://{HOST}:{http}").headers()
+        session = aiohttp.ClientSession(
+            f"http://{HOST}:{http}", headers=headers, timeout=aiohttp.ClientTimeout(total=None)
+        )
         async with session, asyncio.timeout(RUN_SECONDS), asyncio.TaskGroup() as group:
             cluster, background = Cluster(system, http, Load(session)), []
             if system == "orch":

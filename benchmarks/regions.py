@@ -29,7 +29,7 @@ FAKE_ONLY: Final = [{"LTarget": "${attr.rack}", "Operand": "is_set"}]
 def start(region: str, nodes: int, stack: ExitStack) -> str:
     """Run `orch dev` until the stack is closed; returns its address."""
     progress(f"starting region {region}")
-    flags = (f"-region={region}", "-authoritative-region=eu", f"-fake-nodes={nodes}", "-server-option=acl_enabled=1")
+    flags = (f"-region={region}", "-authoritative-region=eu", f"-fake-nodes={nodes}")
     return stack.enter_context(orch_dev(*flags)).client.address.removeprefix("http://")
 
 
@@ -118,7 +118,9 @@ def main() -> None:
         addresses = [start(region, wanted.nodes, stack) for region in ("eu", "us")]
         token = Client(addresses[0]).put("/v1/acl/bootstrap").data["SecretID"]
         eu, us = (Client(address, token, timeout=TIMEOUT) for address in addresses)
-        joined = eu.put("/v1/agent/join", address=addresses[1]).data
+        joined = eu.put(
+            "/v1/agent/join", {"PeerToken": Client(addresses[1]).current_token()}, address=addresses[1]
+        ).data
         assert joined["num_joined"], joined["error"]
         await_token(us, token, is_valid=True)
         forwarding(eu, us, wanted.samples)

@@ -60,6 +60,7 @@ def start(region: str, port: int, stack: ExitStack) -> None:
     """Run `orch dev`, which is a whole region with its own Ray cluster, until the stack is closed."""
     print(f"starting region {region} on port {port}", flush=True)
     command = [ORCH, "dev", "-temporary", "-region", region, "-authoritative-region", "eu", "-http-port", str(port)]
+    command.append("-acl=false")  # regions with ACLs join with a management token of each
     process = stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE, text=True, start_new_session=True))
     stack.callback(process.terminate)
     if not any(line.startswith("ready") for line in process.stdout or ()):

@@ -81,10 +81,12 @@ show orch data list
 
 title "serving: the model gets a URL, and answers a request"
 url=$(show orch serve -name line -replicas 0..2 -input line:weights server.py)
-no_proxy=127.0.0.1 show python -c "from urllib.request import urlopen; print(urlopen('$url/2').read().decode())"
+token=$(show orch endpoint token line demo)
+TOKEN=$token no_proxy=127.0.0.1 show python -c "import os; from urllib.request import Request, urlopen
+print(urlopen(Request('$url/2', headers={'Authorization': 'Bearer ' + os.environ['TOKEN']})).read().decode())"
 show orch endpoint list
 
 if [ "${1:-}" = --keep ]; then
-    title "the cluster keeps running until Ctrl-C; the web UI is at $ORCH_ADDR/ui/"
+    title "the cluster keeps running until Ctrl-C; \`orch ui -address $ORCH_ADDR\` opens the web UI"
     wait "$cluster"
 fi

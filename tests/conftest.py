@@ -117,6 +117,17 @@ def _is_selected(config: pytest.Config, item: pytest.Item) -> bool:
     return config.getoption("lane") in (None, lane) and config.getoption("group") in (None, _group(item))
 
 
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_protocol(item: pytest.Item):
+    """With a token of Ray, a client asks its server for a proof, which the fake servers of other tests would count."""
+    if _group(item) == "ray" or item.get_closest_marker("extended"):
+        return (yield)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.delenv("RAY_AUTH_TOKEN", raising=False)
+        patch.setenv("RAY_AUTH_TOKEN_PATH", os.devnull)
+        return (yield)
+
+
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--lane", choices=list(LANES), help="run only the extended tests of this lane")
     parser.addoption("--group", help="run only the tests of this group, such as ray or docker")

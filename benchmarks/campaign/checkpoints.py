@@ -23,6 +23,7 @@ from orch.model.run_data.stored import JobKey
 from orch.model.values import SECOND
 from orch.sdk.client.run_data import open_remote
 from orch.sdk.client.sync_client import Client
+from tests.support.owner import OWNER
 
 FINISHED: Final = ("finished", "finished")
 """Has its own namespace, and so its own directory of chunks."""
@@ -36,7 +37,7 @@ class Checkpoints:
 
     def __init__(self, hosts: Hosts) -> None:
         self._hosts = hosts
-        self._clients = [Client(hosts.url(host), tls=hosts.tls, timeout=5) for host in HOSTS]
+        self._clients = [Client(hosts.url(host), OWNER, tls=hosts.tls, timeout=5) for host in HOSTS]
         self._downloads: defaultdict[JobKey, list[Reading]] = defaultdict(list)
         self._digests: dict[JobKey, list[bytes]] = {job: [] for job in (FINISHED, *SAVES)}
         """The chunks of the generation that was downloaded last."""

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from benchmarks.campaign.checkpoints import FINISHED
 from benchmarks.campaign.hosts import HOSTS, Hosts, until
+from tests.support.owner import OWNER
 
 
 def flip_bits(hosts: Hosts, host: str) -> Callable[[], object]:
@@ -60,7 +61,7 @@ def restore_backup(hosts: Hosts, host: str) -> Callable[[], object]:
 def _operate(hosts: Hosts, host: str, *arguments: str, is_done: Callable[[], object] = lambda: False) -> None:
     """Repeat an `orch operator` command until it succeeds or `is_done`. Raises: TimeoutError."""
     command = [str(Path(sys.executable).with_name("orch")), "operator", *arguments]
-    environment = {"HOME": str(hosts.root), "ORCH_ADDR": hosts.url(host)}
+    environment = {"HOME": str(hosts.root), "ORCH_ADDR": hosts.url(host), "ORCH_TOKEN": OWNER}
     if hosts.tls is not None:
         environment["NOMAD_CACERT"] = hosts.tls.ca
     log = hosts.root / "operator.log"

@@ -1,4 +1,4 @@
-"""`flooder.py URL NAMESPACE [CA_FILE]` floods an API until its input ends, and prints the counts of the statuses.
+"""`flooder.py URL TOKEN NAMESPACE [CA_FILE]` floods an API until its input ends, and prints the counts of the statuses.
 
 Half of the connections write variables, and half list all allocations. Status 0 is a request without a response.
 """
@@ -17,7 +17,7 @@ CONNECTIONS: Final = 1000
 TIMEOUT_SECONDS: Final = 10
 
 
-async def main(url: str, namespace: str, ca_file: str = "") -> None:
+async def main(url: str, token: str, namespace: str, ca_file: str = "") -> None:
     """Each connection repeats its request at once, whatever `Retry-After` says."""
     statuses = Counter[int]()
 
@@ -36,7 +36,7 @@ async def main(url: str, namespace: str, ca_file: str = "") -> None:
     connector = aiohttp.TCPConnector(limit=0, ssl=ssl.create_default_context(cafile=ca_file) if ca_file else True)
     timeout = aiohttp.ClientTimeout(TIMEOUT_SECONDS)
     async with (
-        aiohttp.ClientSession(url, connector=connector, timeout=timeout) as session,
+        aiohttp.ClientSession(url, headers={"X-Nomad-Token": token}, connector=connector, timeout=timeout) as session,
         asyncio.TaskGroup() as group,
     ):
         tasks = [group.create_task(repeat(session, number)) for number in range(CONNECTIONS)]

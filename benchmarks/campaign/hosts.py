@@ -7,7 +7,6 @@ import json
 import os
 import random
 import re
-import secrets
 import shutil
 import signal
 import struct
@@ -29,6 +28,7 @@ from benchmarks.campaign.host_cgroups import HostCgroups
 from orch.sdk.client.base import TLS
 from tests.support import certificates
 from tests.support.network import Network, run
+from tests.support.owner import OWNER, RAY_TOKEN
 
 HOSTS: Final = ("a", "b", "c")
 FAR: Final = "d"
@@ -72,6 +72,7 @@ client {{
   host_volume "records" {{ path = "{root}/records" }}
   host_volume "shared" {{ path = "{home}/shared" }}
 }}
+acl {{ replication_token = "{owner}" }}
 ray {{
   token_file = "{root}/token"
   dedicated  = {dedicated}
@@ -135,7 +136,7 @@ class Hosts:
 
     def install(self, *, is_dedicated: bool = False, deletion_delay: str = DELETION_DELAY) -> None:
         """Format the disks and write the configuration."""
-        (self.root / "token").write_text(secrets.token_hex(32))
+        (self.root / "token").write_text(RAY_TOKEN)
         self.records.mkdir(exist_ok=True)
         self.records.chmod(0o777)
         names = "".join(f"{self.net.address(host)} {host}\n" for host in self.net.hosts)
@@ -154,7 +155,7 @@ class Hosts:
             text = (CONFIG + TLS_CONFIG * self.has_far).format(
                 home=home, root=self.root, directory=self.root / "tls", address=self.net.address(host),
                 region=region, servers=len(servers), peers=json.dumps(peers), dedicated=json.dumps(is_dedicated),
-                peer_port=PEER_PORT, deletion_delay=deletion_delay,
+                peer_port=PEER_PORT, deletion_delay=deletion_delay, owner=OWNER,
             )  # fmt: skip
             (home / "agent.hcl").write_text(text)
 
@@ -298,7 +299,7 @@ class Hosts:
         request = urllib.request.Request(
             f"{self.url(host)}/v1/{path}",
             None if body is None else json.dumps(body).encode(),
-            {"Idempotency-Key": key} if key else {},
+            {"X-Nomad-Token": OWNER} | ({"Idempotency-Key": key} if key else {}),
             method=method or ("GET" if body is None else "PUT"),
         )
         try:

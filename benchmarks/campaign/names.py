@@ -34,6 +34,7 @@ from orch.model.values import SECOND
 from orch.node.run_data.tasks.transfers import SHARED_FROM_BYTES
 from orch.sdk.data.named_data import NamedData
 from tests.support.network import run
+from tests.support.owner import OWNER
 
 NAMESPACE: Final = "names"
 RACE_SECONDS: Final = 0.3
@@ -89,7 +90,9 @@ class Names:
     def __init__(self, hosts: Hosts, rng: Random) -> None:
         self._hosts = hosts
         self._rng = rng
-        self._clients = [orch.Client(hosts.url(host), tls=hosts.tls, namespace=NAMESPACE, timeout=10) for host in HOSTS]
+        self._clients = [
+            orch.Client(hosts.url(host), OWNER, tls=hosts.tls, namespace=NAMESPACE, timeout=10) for host in HOSTS
+        ]
         self._data = NamedData(lambda: rng.choice(self._clients))
         self._weights = {"corpus": rng.randbytes(PACKED_BYTES + 1), "large": rng.randbytes(SHARED_FROM_BYTES)}
         self._extras = [rng.randbytes(PACKED_BYTES) for _ in range(EXTRAS)]

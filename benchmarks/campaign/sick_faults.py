@@ -14,6 +14,7 @@ from benchmarks.campaign.host_cgroups import HostCgroups
 from benchmarks.campaign.hosts import Hosts, until
 from benchmarks.campaign.workload import task_group
 from tests.support.network import run
+from tests.support.owner import OWNER
 
 FLOOD_NAMESPACE: Final = "flood"
 WAITING_TASKS: Final = 10
@@ -37,7 +38,8 @@ def flood(hosts: Hosts, host: str) -> Repair:
     cgroups = HostCgroups(f"{hosts.root.name}-flood-{host}")
     cgroups.create()
     program = [sys.executable, "-P", str(Path(__file__).with_name("flooder.py"))]
-    command = [*cgroups.entering(), *program, hosts.url(host), FLOOD_NAMESPACE, hosts.tls.ca if hosts.tls else ""]
+    command = [*cgroups.entering(), *program, hosts.url(host), OWNER, FLOOD_NAMESPACE]
+    command.append(hosts.tls.ca if hosts.tls else "")
     flooder = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
     if flooder.stdout is None or flooder.stdout.readline() != "flooding\n":
         cgroups.remove()

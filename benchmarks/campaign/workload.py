@@ -17,6 +17,7 @@ import orch
 from benchmarks.campaign.churn_jobs import NAMESPACE
 from benchmarks.campaign.hosts import HOSTS, Hosts, until
 from orch.model.values import SECOND
+from tests.support.owner import OWNER
 
 GANG_SIZE: Final = 3
 MEMBER_MB: Final = 32
@@ -151,7 +152,7 @@ class Workload:
             if results != [number * number for number in range(CALLS)]:
                 self._violations.append(f"the map of {label} returned {results}")
 
-        cluster = orch.connect(self._hosts.url(host), tls=self._hosts.tls)
+        cluster = orch.connect(self._hosts.url(host), OWNER, tls=self._hosts.tls)
         function = orch.function(cpu=20, memory=128, retries=3, cluster=cluster)(square)
 
         def submit() -> Any:

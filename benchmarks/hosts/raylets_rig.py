@@ -11,7 +11,6 @@ import asyncio
 import importlib
 import json
 import os
-import secrets
 import subprocess
 import sys
 import tempfile
@@ -30,6 +29,7 @@ from benchmarks.support import note
 from orch.cluster.dev_ray.own_ray import RAY_ENVIRONMENT
 from orch.config.settings.ray_settings import ray_variables
 from orch.sdk.client.sync_client import Client
+from tests.support.owner import OWNER, RAY_TOKEN
 from tests.support.ray_cluster import RayCluster
 
 HEAD_IP: Final = "10.0.0.1"
@@ -59,7 +59,7 @@ def run_isolated(run: Callable[[Rig, int, int], Awaitable[None]], hosts: int, wa
     if os.getuid():
         namespaces.append("--map-root-user")
     environment = os.environ | RAY_ENVIRONMENT | ray_variables()  # Ray reads its settings when it is imported
-    environment |= {"RAY_AUTH_TOKEN": secrets.token_hex(32), "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "1"}
+    environment |= {"RAY_AUTH_TOKEN": RAY_TOKEN, "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "1"}
     environment["GRPC_ENABLE_FORK_SUPPORT"] = "0"
     with tempfile.TemporaryDirectory(prefix="r", dir="/tmp") as directory:
         arguments = ["run", run.__module__, run.__name__, directory, str(hosts), str(wanted.seconds)]
@@ -78,13 +78,13 @@ class Rig:
         """From the start of the head's host until its Ray accepts other hosts."""
         self.host_seconds = 0.0
         """From the start of the real host until its node is ready."""
-        self._api = Client(f"http://{HEAD_IP}:{HTTP_PORT}")
+        self._api = Client(f"http://{HEAD_IP}:{HTTP_PORT}", OWNER)
         self._start_calls = 0
         self._started_at = 0.0
 
     async def start_dedicated(self) -> None:
         """`orch agent` on a server host and on a client host, both dedicated."""
-        (self.directory / "token").write_text(secrets.token_hex(32))
+        (self.directory / "token").write_text(RAY_TOKEN)
         began = time.monotonic()
         log = self._start_agent("head", HEAD_IP, [ORCH])
         await self._until(lambda: b"Ray is running" in log.read_bytes(), "Ray's head")

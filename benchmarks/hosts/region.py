@@ -5,7 +5,6 @@ from __future__ import annotations
 import ctypes
 import json
 import os
-import secrets
 import subprocess
 import sys
 import tempfile
@@ -23,6 +22,7 @@ from benchmarks.support import note, progress
 from orch.cluster.dev_ray.own_ray import QUICK_START, RAY_ENVIRONMENT
 from orch.model.errors import SystemFailure, Unavailable
 from orch.sdk.client.sync_client import Client
+from tests.support.owner import OWNER, RAY_TOKEN
 from tests.support.ports import free_port, refusing_address
 
 ROOT: Final = Path(__file__).parents[2]
@@ -47,6 +47,7 @@ ports {{
   http = {http_port}
   serf = {serf_port}
 }}
+acl {{ replication_token = "{owner}" }}
 ray {{
   token_file = "{token_file}"
   port       = {ray_port}
@@ -116,20 +117,23 @@ class Region:
         self.directory = directory
         self.serf_port = free_port()
         self.token_file = directory / f"{self.name}.token"
-        self.token_file.write_text(secrets.token_hex(32))
+        self.token_file.write_text(RAY_TOKEN)
         self._http_port = free_port()
         self._ray_ports: dict[str, int] = {}
         """A head listens on all addresses: on a shared port, a new head would get the calls to the lost head."""
         self._counts = directory / f"{self.name}.counts"
         self._counts.mkdir()
         self._agents: dict[str, psutil.Popen] = {}
-        self.clients = {name: Client(f"http://{ip}:{self._http_port}", timeout=60) for name, ip in self.servers.items()}
+        self.clients = {
+            name: Client(f"http://{ip}:{self._http_port}", OWNER, timeout=60) for name, ip in self.servers.items()
+        }
         inherited = {name: value for name, value in os.environ.items() if not name.startswith(("RAY_", "XDG_"))}
         self.environment = {
             **inherited,
             **RAY_ENVIRONMENT,
             **QUICK_START,
             "HOME": str(directory),
+            "ORCH_TOKEN": OWNER,
             "PYTHONPATH": str(ROOT),
             "ORCH_CONSUL_ADDR": refusing_address(),
             "RAY_preload_python_modules": "benchmarks.hosts.preload",
@@ -173,7 +177,9 @@ class Region:
         home.mkdir()
         self._ray_ports[name] = free_port()
         ports = {"http_port": self._http_port, "serf_port": self.serf_port, "ray_port": self._ray_ports[name]}
-        config = _CONFIG.format(name=name, region=self.name, home=home, ip=ip, token_file=self.token_file, **ports)
+        config = _CONFIG.format(
+            name=name, region=self.name, home=home, ip=ip, token_file=self.token_file, owner=OWNER, **ports
+        )
         (home / "agent.hcl").write_text(config + role)
         with (home / "agent.log").open("wb") as log:
             self._agents[name] = psutil.Popen(

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import compileall
-import json
 import os
 import subprocess
 import tempfile
@@ -13,13 +12,14 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple
-from urllib.request import urlopen
 
 import psutil
 
 import orch
 from benchmarks.clusters import NO_METADATA, ORCH, TIMEOUT, started
 from benchmarks.nomad_peer import Ports, dev_command
+from orch.model.errors import OrchError
+from orch.sdk.client.sync_client import Client
 from tests.support.ports import free_port
 from tests.support.releases import build_previous_wheel
 from tests.support.wait import wait_until
@@ -61,17 +61,19 @@ class Dev(NamedTuple):
     began: float
 
     def request(self, path: str, body: object = None) -> Any:
-        """A read, or with a body a write. Raises: OSError."""
-        data = None if body is None else json.dumps(body).encode()
-        with urlopen(f"{self.address}/v1/{path}", data, TIMEOUT) as response:
-            return json.load(response)
+        """A read, or with a body a write. Raises: OrchError."""
+        return (
+            Client(self.address, timeout=TIMEOUT)
+            .request("GET" if body is None else "POST", f"/v1/{path}", body, {})
+            .data
+        )
 
     def wait_for(self, path: str, field: str, values: Sequence[str], body: object = None) -> None:
         """Repeat a request until it succeeds and, if `field` is given, lists an item with one of the values there."""
 
         def is_done() -> bool:
             assert self.process.poll() is None, f"{self.system.name} has exited"
-            with suppress(OSError):  # the API is not open yet
+            with suppress(OrchError):  # the API is not open yet
                 response = self.request(path, body)
                 return not field or any(item[field] in values for item in response)
             return False

@@ -16,6 +16,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from orch.common.owner import owner_secret, ray_token
 from orch.common.platform import LINUX
 from orch.common.platform.memory_tuning import (
     calm_collector,
@@ -23,6 +24,7 @@ from orch.common.platform.memory_tuning import (
     reclaim,
     shorten_pauses,
 )
+from orch.common.rpc.ray_internals import requires_token
 from orch.common.rpc.transport import RayPeers, Receiver
 from orch.config.settings.records import (
     BrokerSettings,
@@ -85,7 +87,8 @@ def _open_server(settings: ServerSettings) -> Receiver:
     address = ray.util.get_node_ip_address()  # type: ignore[no-untyped-call]
     on_ray = OnRay(settings, cluster, RayPeers(), address)
     launcher = RayLauncher(cluster, settings.cluster_id, settings.data_dir)
-    server = open_server(settings, on_ray.peers, launcher, on_ray=on_ray)
+    secret = owner_secret(ray_token(os.environ)) if requires_token() else ""
+    server = open_server(settings, on_ray.peers, launcher, on_ray=on_ray, owner_secret=secret)
     server.run_data.gateway.host = address
     return server
 

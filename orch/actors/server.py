@@ -40,6 +40,7 @@ def open_server(
     sources: Sources | None = None,
     duties: Collection[Connect] = OPTIONAL,
     on_ray: OnRay | None = None,
+    owner_secret: str = "",
 ) -> Server:
     """Start a server from its directory. `fleet` lets it start other servers while it is the leader.
 
@@ -53,7 +54,7 @@ def open_server(
     directory = own_directory(settings.data_dir, mode=0o700)
     log = WriteAheadLog(directory / "log")
     try:
-        server = _serve_from(directory, log, identity, settings, peers, fleet, sources or Sources())
+        server = _serve_from(directory, log, identity, settings, peers, fleet, sources or Sources(), owner_secret)
     except BaseException:
         log.close()
         raise
@@ -69,6 +70,7 @@ def _serve_from(
     peers: Peers,
     launcher: ServerLauncher | None,
     sources: Sources,
+    owner_secret: str,
 ) -> Server:
     keyring = Keyring(read_master(KEYRING_FILE.text(settings.options)))
     for note in log.recovered.notes:
@@ -86,6 +88,7 @@ def _serve_from(
         settings={**_shown(settings), "is_reader": identity.is_reader, "cluster_id": cluster_id},
         keyring=keyring,
         sources=sources,
+        owner_secret=owner_secret,
     )
     server.fleet = launcher
     replica = Replica(

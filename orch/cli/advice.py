@@ -35,7 +35,7 @@ def _for_token(call: Call, missing: str) -> str:
         f"Set ORCH_TOKEN to the secret ID of a token, store an invitation with `{call.program} context add`, "
         f"or get a token with `{call.program} login`."
     )
-    if not call.client.token:
+    if not call.client.token and not is_owner(call):
         return f"No ACL token was sent. {suggestion}"
     try:
         token = call.send(api.get_acl_token_self())
@@ -51,6 +51,14 @@ def _for_token(call: Call, missing: str) -> str:
     if missing:
         denied += f"\nThe request needs {missing}."
     return denied + _for_namespace(call)
+
+
+def is_owner(call: Call) -> bool:
+    """Whether a command that was given no token acts as the cluster's owner."""
+    try:
+        return bool(call.client.current_token())
+    except OrchError:
+        return False
 
 
 def _for_namespace(call: Call) -> str:

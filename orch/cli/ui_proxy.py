@@ -74,10 +74,13 @@ class Proxy:
             raise web.HTTPForbidden(text=WRONG_KEY)
         if posixpath.normpath("/" + request.path.lstrip("/")) in TOKEN_SOURCES:
             raise web.HTTPForbidden(text="Permission denied: this route would reveal the token, so use the CLI")
-        return await self._forward(request, request.rel_url.raw_path_qs, token=self._client.token)
+        return await self._forward(request, request.rel_url.raw_path_qs, token=await self._token())
 
     def _is_key(self, value: object) -> bool:
         return is_key(value, self._key)
+
+    async def _token(self) -> str:
+        return self._client.token or await asyncio.to_thread(self._client.current_token)
 
     def _has_key(self, message: str | bytes, field: str) -> bool:
         try:
@@ -127,7 +130,7 @@ class Proxy:
             async with self._session.ws_connect(
                 self._url(request.rel_url.raw_path_qs), server_hostname=self._client.tls.server_name or None
             ) as server:
-                await server.send_json({"version": 1, "auth_token": self._client.token})
+                await server.send_json({"version": 1, "auth_token": await self._token()})
                 await asyncio.gather(copy_messages(browser, server), copy_messages(server, browser))
         except (OSError, aiohttp.ClientError, OrchError) as error:
             reason = str(error).encode("ascii", "replace")[:MAX_CLOSE_REASON]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import signal
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -18,11 +19,15 @@ from orch.cluster.dev_ray.own_ray import private_ray, set_ray_environment
 from orch.cluster.ray_job import check_not_joined, environment
 from orch.cluster.shutdown import down
 from orch.cluster.startup import Running, up
+from orch.common.owner import owner_secret, ray_token
+from orch.common.platform.private_files import write_private
 from orch.config.files import Setting
 from orch.config.files.loader import HOST_VARIABLE
 from orch.config.settings.address_templates import resolve_address
 from orch.config.settings.records import ClusterSettings
-from orch.model.options.server import INGRESS_CERT_FILE
+from orch.model.errors import UserError
+from orch.model.options.server import ACL_ENABLED, INGRESS_CERT_FILE
+from orch.sdk.client.owner import dev_file
 from orch.server.options import is_tls_on
 
 
@@ -56,7 +61,7 @@ def dev(
         handlers = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)}
         ray_dir = home / "ray"
         ray_dir.mkdir(0o700)
-        with private_ray(ray_dir, {HOST_VARIABLE: ""}) as own:
+        with _shared_secret(settings.http_port), private_ray(ray_dir, {HOST_VARIABLE: ""}) as own:
             try:
                 for number, handler in handlers.items():  # Ray installs handlers that exit at once
                     signal.signal(number, handler)
@@ -69,7 +74,24 @@ def dev(
                 down(stop_tasks=not data_dir)
 
 
+@contextmanager
+def _shared_secret(port: int) -> Iterator[None]:
+    """Let this user's other commands find the owner's secret, since only this process has its Ray's token."""
+    path = dev_file(os.environ, port)
+    try:
+        write_private(path, owner_secret(ray_token(os.environ)))
+    except OSError as error:
+        raise UserError(
+            f"cannot store the cluster's token in {path.parent}: {error.strerror}. "
+            "XDG_CONFIG_HOME selects another directory"
+        ) from None
+    try:
+        yield
+    finally:
+        path.unlink(missing_ok=True)
+
+
 def _for_dev(settings: ClusterSettings, directory: Path) -> ClusterSettings:
     node = {"driver.raw_exec.enable": "1", **settings.node_options}
-    server = {"enable_debug": "1", **settings.server_options}
+    server = {"enable_debug": "1", ACL_ENABLED.name: "1", **settings.server_options}
     return replace(settings, data_dir=str(directory), servers=1, node_options=node, server_options=server)

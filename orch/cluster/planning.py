@@ -15,9 +15,11 @@ from orch.actors.hosts.host_checks import check_host, check_master_key
 from orch.actors.hosts.ray_launcher import host_settings
 from orch.actors.hosts.survey import Survey, survey
 from orch.actors.supervisor import Host
+from orch.cluster import access
 from orch.cluster.changes import KEYRING, Changes, apply, cluster_part
 from orch.cluster.inventory import Inventory, Places, take_inventory
 from orch.cluster.placement import founding_plan, planned_places
+from orch.cluster.ray_checks import check_token
 from orch.common.installation import own_release
 from orch.common.storage.data_dir import Identity
 from orch.config.files import Layer, Setting, load
@@ -96,6 +98,8 @@ def make_plan(changes: Changes, warn: Warn) -> Plan:
     if server_hosts(found.hosts):
         _check_dedicated_options(layer, named, warn)
     founding = founding_plan(_with_clients(found), layer, is_new=changes.is_new, names_data_dir="data_dir" in named)
+    if founding:
+        layer = access.for_new_cluster(layer, found.reports)
     places = planned_places(founding, found) if founding else found.places
     if founding and len(places) > 1:
         layer = {"servers": Setting(value=str(len(places)), source="the hosts of the first `orch up`"), **layer}
@@ -106,11 +110,26 @@ def make_plan(changes: Changes, warn: Warn) -> Plan:
     nodes = tuple(host for host, one in found.reports.items() if one.runs_node)
     plan = Plan(found=found, layer=layer, founding=founding, places=places, nodes=nodes, settings={})
     plan = _checked_on_hosts(plan, changes, warn)
+    _check_access(plan, changes, warn)
     if not founding:
         _check_new_master_key(plan, before)
         for warning in _missing_servers(plan):
             warn(warning)
     return replace(plan, nodes=()) if plan.is_dedicated else plan
+
+
+def _check_access(plan: Plan, changes: Changes, warn: Warn) -> None:
+    """An existing cluster must come back without an operator, and while its hosts are upgraded one by one."""
+    found = plan.found
+    problems = [f"{check.text}. Fix: {check.fix}" for check in check_token(found.reports) if check.fix]
+    problems += filter(None, [access.problem_of(plan.layer, found.reports, plan.settings)])
+    releases = (one.release for one in (*found.reports.values(), *found.descriptions.values()))
+    is_upgrading = any(release != own_release() for release in releases)
+    is_excused = not plan.founding and not changes.names_settings and (changes.skips_invalid_hosts or is_upgrading)
+    if problems and not is_excused:
+        raise UserError("\n".join(problems))
+    for problem in problems:
+        warn(f"after the upgrade of all hosts: {problem}" if is_upgrading else problem)
 
 
 def _check_dedicated_options(layer: Layer, named: Layer, warn: Warn) -> None:

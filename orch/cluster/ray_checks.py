@@ -33,6 +33,20 @@ class RayCheck(NamedTuple):
     is_severe: bool = False
 
 
+def check_token(reports: Mapping[Host, Report]) -> Iterator[RayCheck]:
+    """Whether Ray requires a token. `orch up` rejects a Ray that does not."""
+    modes = {report.ray["auth"] for report in reports.values() if report.ray}
+    if modes - {"token"}:
+        yield RayCheck(
+            "Ray has no authentication: anyone who reaches its ports can run programs and bypass orch's ACLs",
+            "run `ray get-auth-token --generate`, copy ~/.ray/auth_token to every host, "
+            'and restart Ray after `eval "$(orch ray-env)"`, which sets RAY_AUTH_MODE=token',
+            is_severe=True,
+        )
+    elif modes:
+        yield RayCheck("Ray requires a token")
+
+
 def check_ray(reports: Mapping[Host, Report]) -> Iterator[RayCheck]:
     """One result for each setting, naming the hosts that have it wrong."""
     settings = {host: report.ray for host, report in reports.items() if report.ray}
@@ -40,15 +54,6 @@ def check_ray(reports: Mapping[Host, Report]) -> Iterator[RayCheck]:
         return
 
     hosts = partial(_hosts_with, settings)
-    if hosts(lambda ray: ray["auth"] != "token"):
-        yield RayCheck(
-            "Ray has no authentication: anyone who reaches its ports can run programs and bypass orch's ACLs",
-            "run `ray get-auth-token --generate`, copy ~/.ray/auth_token to every host, "
-            "and restart Ray with RAY_AUTH_MODE=token",
-            is_severe=True,
-        )
-    else:
-        yield RayCheck("Ray requires a token")
     if wrong := hosts(_gives_up_early):
         yield RayCheck(
             f"orch stops on {wrong} if Ray's head is away for {_shortest(settings)} s; tasks keep running, unmanaged",

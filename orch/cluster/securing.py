@@ -18,6 +18,7 @@ from orch.actors.hosts import host_certificates
 from orch.actors.hosts.host_calls import on_hosts
 from orch.cluster.changes import Changes
 from orch.cluster.inventory import take_inventory
+from orch.common.owner import owner_secret, ray_token
 from orch.common.platform import certificates
 from orch.config.files import Layer, Setting, load
 from orch.config.files.layers import ACL, SERVER_OPTION, TLS, flag, to_settings
@@ -99,7 +100,7 @@ def secure_flags(flags: Layer, layers: list[Layer], directory: str) -> Layer:
         if key in layer and layer[key].source != SOURCE:
             raise UserError(
                 f"-secure creates its own certificates, but {layer[key].source} names {layer[key].value}. "
-                "To keep your certificates, run `orch up -acl` and `orch acl bootstrap` instead"
+                "To keep your certificates, omit -secure"
             )
     defaults = {key: value for key, value in DEFAULTS.items() if key not in layers[0]}
     implied = {**defaults, **paths, ACL: "1", TLS: "1"}
@@ -114,6 +115,7 @@ def finish(name: str, address: str, environment: Mapping[str, str]) -> None:
     contexts.use(name)
     only_context = {"XDG_CONFIG_HOME": environment.get("XDG_CONFIG_HOME", ""), "ORCH_CONTEXT": name}
     client = resolve(Settings(), only_context).client()
+    client.token = owner_secret(ray_token(environment))
     with suppress(BadRequest):  # already bootstrapped
         api.put_acl_bootstrap({"BootstrapSecret": context.token}).send(client)
     for token in filter(None, (context.token, variable(environment, "TOKEN"))):

@@ -91,10 +91,13 @@ class Server:
         settings: Mapping[str, Any],
         keyring: Keyring | None = None,
         sources: Sources | None = None,
+        owner_secret: str = "",
     ) -> None:
         self.id = server_id
         self.settings = settings
-        self.operation_settings = Settings.of(settings)
+        self.owner_secret = owner_secret if is_on(settings) else ""
+        """A management token that is not in the state (`common/owner.py`); empty if there is none."""
+        self.operation_settings = Settings.of(settings)._replace(has_owner=bool(self.owner_secret))
         sources = sources or Sources()
         self.clock, self.ids, self._sources = sources.clock, sources.ids, sources
         self.secrets = Secrets(

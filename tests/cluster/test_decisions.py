@@ -28,7 +28,8 @@ from orch.actors.supervisor import Host
 from orch.cluster import readiness
 from orch.cluster.changes import KEYRING, Changes, newest
 from orch.cluster.effective import effective
-from orch.cluster.ray_checks import check_ray
+from orch.cluster.ray_checks import check_ray, check_token
+from orch.common.installation import own_release
 from orch.common.protocols.to_any import Description
 from orch.common.storage.data_dir import Identity, read_identity
 from orch.common.storage.keyring import Keyring
@@ -53,6 +54,7 @@ class Site:
     labels: dict[str, dict[str, str]] = field(default_factory=lambda: {name: {} for name in "abc"})
     started: dict[str, bytes] = field(default_factory=dict)
     warnings: list[str] = field(default_factory=list)
+    has_ray_token: bool = True
 
     @property
     def data(self) -> Path:
@@ -114,6 +116,7 @@ def site(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Site:
     monkeypatch.setattr("orch.cluster.startup.describe", lambda names: {})  # a call to an actor would start Ray
     monkeypatch.setattr(supervisor, "ensure_actor", lambda name, _, __, config: site.started.update({name: config}))
     monkeypatch.setattr(readiness, "call_actor", lambda *_: {"leader": 1, "trouble": "", "is_open": True})
+    monkeypatch.setattr("orch.common.rpc.ray_internals.requires_token", lambda: site.has_ray_token)
     for module in ("orch.actors.hosts.survey", "orch.cluster.inventory"):  # never look at this machine's own data
         monkeypatch.setattr(f"{module}.DEFAULT_DATA_DIR", str(tmp_path / "default"))
     return site
@@ -286,12 +289,54 @@ def test_changes_to_creation_only_settings_are_rejected_by_name(site: Site) -> N
     site.rejects("cannot change the region", {"region": "eu"})
 
 
+def test_a_new_cluster_needs_tokens_and_a_ray_with_a_token(site: Site) -> None:
+    site.has_ray_token = False
+    for more in ({}, {"skips_invalid_hosts": True}):
+        site.rejects("Ray has no authentication.*ray get-auth-token", {"data_dir": site.data}, **more)
+    site.has_ray_token = True
+    assert site.found().has_acl
+    assert site.up().has_acl
+
+
+def test_an_open_cluster_is_a_choice_and_stays_on_loopback(site: Site) -> None:
+    exposed = {"data_dir": site.data, "http_port": free_port(), "http_host": "0.0.0.0"}
+    site.rejects("must listen on loopback.*0.0.0.0", {**exposed, ACL: 0})
+    assert not site.found({ACL: 0}).has_acl
+    assert not site.up().has_acl
+    site.rejects("must listen on loopback", exposed)
+    site.write("b", 'bind_addr = "0.0.0.0"')
+    site.rejects("must listen on loopback, but host b")
+
+
+def test_a_hosts_file_can_choose_an_open_cluster(site: Site) -> None:
+    site.write("a", "acl { enabled = false }")
+    assert not site.found().has_acl
+
+
+@pytest.mark.parametrize("choice", [0, 1])
+def test_an_earlier_open_cluster_comes_back_by_itself_but_its_operator_must_choose(
+    site: Site, monkeypatch: pytest.MonkeyPatch, choice: int
+) -> None:
+    with monkeypatch.context() as earlier:
+        earlier.setattr("orch.cluster.access.for_new_cluster", lambda layer, _: layer)
+        earlier.setattr("orch.cluster.access.problem_of", lambda *_: "")
+        site.found()
+    assert not site.up(skips_invalid_hosts=True).has_acl  # as `orch agent` runs it
+    assert "orch up -acl" in site.warnings[-1]
+    with monkeypatch.context() as upgrading:
+        upgrading.setattr("orch.cluster.planning.own_release", lambda: replace(own_release(), version="9.0.0"))
+        assert not site.up().has_acl
+    site.rejects("orch up -acl.*orch up -acl=false")
+    assert site.up({ACL: choice}).has_acl == site.up().has_acl == bool(choice)
+
+
 def test_each_ray_setting_has_its_fix() -> None:
     good = {"auth": "token", "gcs_rpc_server_reconnect_timeout_s": "3600", "memory_monitor_refresh_ms": "0",
             "worker_oom_score_adjustment": "0"}  # fmt: skip
     a, b = Host("orch_host_a", ""), Host("orch_host_b", "")
     assert not any(check.fix for check in check_ray({a: Report(ray=good)}))
-    auth, reconnect, memory = check_ray({a: Report(ray=good), b: Report(ray={"auth": "off"})})
+    reports = {a: Report(ray=good), b: Report(ray={"auth": "off"})}
+    auth, reconnect, memory = (*check_token(reports), *check_ray(reports))
     assert "RAY_AUTH_MODE=token" in auth.fix
     assert "on b if Ray's head is away for 60 s" in reconnect.text
     assert "RAY_memory_monitor_refresh_ms=0" in memory.fix

@@ -4,7 +4,7 @@ import subprocess
 import sys
 import tempfile
 from pathlib import Path
-from urllib.request import ProxyHandler, build_opener
+from urllib.request import ProxyHandler, Request, build_opener
 
 import pytest
 
@@ -82,5 +82,6 @@ def test_an_endpoint_responds_at_its_url(run, tmp_path):
     (tmp_path / "greeting").write_text("hello")
     server = "exec python -m http.server --bind 127.0.0.1 $PORT"
     url = run(BIN / "orch", "serve", "-name", "files", *SMALL, "--", "sh", "-c", server).strip()
-    with build_opener(ProxyHandler({})).open(f"{url}/greeting", timeout=60) as response:
+    headers = {"Authorization": f"Bearer {run(BIN / 'orch', 'endpoint', 'token', 'files').strip()}"}
+    with build_opener(ProxyHandler({})).open(Request(f"{url}/greeting", headers=headers), timeout=60) as response:
         assert response.read() == b"hello"

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import signal
 import subprocess
 import sys
@@ -11,11 +10,11 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
-from urllib.request import urlopen
 
 import psutil
 import pytest
 
+from orch.sdk.client.sync_client import Client
 from tests.support.portable_backend import without_linux
 from tests.support.ports import free_port
 from tests.support.wait import wait_until
@@ -61,8 +60,7 @@ class Dev:
 
     def get(self, path: str) -> Any:
         """The API's response."""
-        with urlopen(self._environment["ORCH_ADDR"] + path, timeout=TIMEOUT) as response:
-            return json.load(response)
+        return Client(self._environment["ORCH_ADDR"], timeout=TIMEOUT).get(path).data
 
 
 @pytest.fixture

@@ -288,6 +288,10 @@ def test_the_previous_release_upgrades_host_by_host_and_goes_back():
             hosts.run("a", "cd project && python queued.py finish && python long_map.py finish")
         assert replicas(load).keys() == first_replicas
         restart_replica(hosts, load)
+        assert "orch up -acl" in hosts.run("a", "orch up", code=1)
+        assert "must listen on loopback" in hosts.run("a", "orch up -acl=false", code=1)
+        assert "ACLs: on" in hosts.run("a", "orch up -acl")
+        assert "files" in hosts.run("b", "orch job status")
 
 
 def upgrade_and_go_back(hosts, load):

@@ -15,6 +15,7 @@ from typing import Any
 
 import pytest
 
+from tests.cluster.strangers import check_only_the_owner_has_access, check_pages
 from tests.support.fresh_hosts import ROOT, Hosts, fresh_hosts
 from tests.support.manual.examples import example
 from tests.support.wait import wait_until
@@ -101,10 +102,15 @@ def test_the_readme_runs_a_script_on_one_machine() -> None:
         hosts.run("a", "export PIP_NO_BUILD_ISOLATION=0")  # pip reads 0 as "do not isolate": the host has no index
         hosts.run("a", f"cd {ROOT}; {install}")
         write_project(hosts)
-        cluster = subprocess.Popen([*hosts.enter("a"), *shlex.split(dev, comments=True)], env=hosts.environment("a"))
+        log = hosts.root / "dev.log"
+        with log.open("w") as output:
+            command = [*hosts.enter("a"), *shlex.split(dev, comments=True)]
+            cluster = subprocess.Popen(command, env=hosts.environment("a"), stdout=output)
         try:
-            wait_until(lambda: "ready" in hosts.run("a", "orch node status", code=None), "`orch dev`", timeout=200)
+            link = wait_until(lambda: re.search(r"web UI: (\S+)", log.read_text()), "`orch dev`", timeout=200)[1]
             printed = hosts.run("a", f"cd project; set -e; {run}")
+            check_only_the_owner_has_access(hosts, "a")
+            check_pages(hosts, "a", link)
         finally:
             cluster.terminate()
             cluster.wait()
@@ -130,6 +136,8 @@ def api(hosts: Hosts, path: str, host: str = "a") -> Any:
 def test_the_readme_gives_a_cluster_that_runs_its_examples(hosts: Hosts) -> None:
     check_nodes_and_examples(hosts)
     check_training(hosts)
+    check_only_the_owner_has_access(hosts, "c")
+    check_pages(hosts, "b", hosts.run("b", "orch ui -authenticate -show-url").split()[-1])
 
 
 @pytest.mark.extended
@@ -190,11 +198,11 @@ def check_new_settings(hosts: Hosts) -> None:
     assert "API: http://127.0.0.1:4700\nACLs: on" in hosts.run("a", "orch up -acl -http-port 4700")
     for host in "abc":
         hosts.run(host, "export ORCH_ADDR=http://127.0.0.1:4700")
-    assert "403" in hosts.run("c", "orch job status", code=1)
+    assert "403" in hosts.run("c", "HOME=/none orch job status", code=1)
     token = json.loads(hosts.run("a", "orch acl bootstrap -json"))["SecretID"]
     hosts.run("a", "orch down")
     assert "3 server(s), 3 node(s)" in hosts.run("c", "orch up")
-    assert "403" in hosts.run("b", "orch job status", code=1)
+    assert "403" in hosts.run("b", "HOME=/none orch job status", code=1)
     hosts.run("a", f"export ORCH_TOKEN={token}")
     assert api(hosts, "/v1/agent/self")["config"]["ACL"]["Enabled"] is True
     assert [one["ClientStatus"] for one in api(hosts, "/v1/job/data/allocations")] == ["running"]

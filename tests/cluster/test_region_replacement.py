@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from orch.model.errors import Forbidden
-from tests.cluster.two_regions import PORT, eventually, has_all_servers, two_regions
+from tests.cluster.two_regions import eventually, has_all_servers, two_regions
 
 pytestmark = [pytest.mark.extended]
 
@@ -16,7 +16,7 @@ def test_a_lost_authoritative_region_is_replaced_and_returns_without_revoked_tok
     with two_regions("acl { enabled = true }\n", has_all_servers, HOSTS) as regions:
 
         def join() -> bool:
-            return regions.orch("us1", "server", "join", f"{regions.net.address('eu1')}:{PORT}").returncode == 0
+            return regions.join("eu1")
 
         def accessors(host: str) -> set[str]:
             return {one["AccessorID"] for one in regions.client(host).get("/v1/acl/tokens").data}
@@ -32,7 +32,7 @@ def test_a_lost_authoritative_region_is_replaced_and_returns_without_revoked_tok
                     lambda get=status: get("/v1/operator/federation").data["AuthoritativeRegion"] == "us", host, 300
                 )
 
-        regions.token = regions.client("eu1").put("/v1/acl/bootstrap").data["SecretID"]
+        regions.bootstrap()
         leaked = regions.client("eu1").put("/v1/acl/token", {"Type": "management", "Global": True}).data
         eventually(join, "the join")
         eventually(lambda: leaked["AccessorID"] in accessors("us1"), "the replication of tokens")

@@ -10,7 +10,7 @@ import pytest
 
 from orch.model.errors import OrchError
 from orch.sdk.client.sync_client import Client
-from tests.cluster.two_regions import HOSTS, PORT, Dispatcher, TwoRegions, eventually, two_regions
+from tests.cluster.two_regions import HOSTS, Dispatcher, TwoRegions, eventually, two_regions
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
@@ -51,8 +51,9 @@ def mark_healthy(client: Client, count: int) -> None:
 
 
 def join(regions: TwoRegions) -> None:
-    address = f"{regions.net.address('eu2')}:{PORT}"
-    eventually(lambda: regions.orch("us1", "server", "join", address).returncode == 0, "the join")
+    regions.bootstrap()
+    eventually(lambda: regions.join("eu2"), "the join")
+    eventually(lambda: regions.client("us1").get("/v1/nodes").data, "the replication of the token")
     for host in regions.net.hosts:
         eventually(lambda host=host: regions.client(host).get("/v1/regions").data == ["eu", "us"], "the membership")
     assert "us1" in eventually(lambda: regions.orch("eu1", "node", "status", "-region", "us").stdout, "forwarding")

@@ -16,6 +16,7 @@ from orch.sdk.client.sync_client import Client
 from tests.cluster import next_release
 from tests.support.fresh_hosts import fresh_hosts
 from tests.support.manual.examples import example
+from tests.support.owner import OWNER, RAY_TOKEN
 from tests.support.upgrades import (
     SERVERS,
     Workload,
@@ -53,7 +54,7 @@ def install(hosts):
 
 
 def start_own_ray(hosts):
-    hosts.run("a", "ray get-auth-token --generate > /dev/null")
+    hosts.run("a", f"mkdir -p ~/.ray; echo {RAY_TOKEN} > ~/.ray/auth_token")
     for name in HOSTS:
         hosts.run(name, 'eval "$(orch ray-env)"')
         role = "--head --include-dashboard=false" if name == "a" else "--address=a:6379"
@@ -95,7 +96,7 @@ def upgrade_and_finalize(hosts, load):
     for address in load.addresses[: len(SERVERS)]:
 
         def colors(address=address):
-            return [namespace["Color"] for namespace in Client(address).get("/v1/namespaces", stale=True).data]
+            return [namespace["Color"] for namespace in Client(address, OWNER).get("/v1/namespaces", stale=True).data]
 
         wait_until(lambda: colors() == ["blue", "red"], "each server to have the new field and command")
 

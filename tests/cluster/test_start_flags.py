@@ -51,8 +51,8 @@ def test_a_dev_agent_takes_the_flags_of_an_agent(tmp_path: Path) -> None:
         "-region=eu", "-node-class=own", "-node-pool=pool", "-meta=a=1", "-network-interface=lo", "-acl-enabled",
         f"-data-dir={tmp_path}/data",
     )  # fmt: skip
-    with dev_cluster(tmp_path, port, *line) as anonymous:
-        client = Client(anonymous.address, token=anonymous.put("/v1/acl/bootstrap").data["SecretID"])
+    with dev_cluster(tmp_path, port, *line) as owner:
+        client = Client(owner.address, token=owner.put("/v1/acl/bootstrap").data["SecretID"])
         node = own_node(client)
         assert (node["Name"], node["Datacenter"], node["NodePool"], node["Meta"]["a"]) == ("first", "east", "pool", "1")
         assert node["Attributes"]["unique.network.ip-address"] == "127.0.0.1"

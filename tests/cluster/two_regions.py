@@ -16,6 +16,7 @@ from itertools import count, cycle, product
 from pathlib import Path
 from typing import Any
 
+from orch.common.owner import owner_secret
 from orch.model.errors import OrchError
 from orch.sdk.client.base import TLS
 from orch.sdk.client.sync_client import Client
@@ -83,7 +84,7 @@ class TwoRegions:
         self.hosts = hosts
         self.home, self.net, self._more_config = home, net, more_config
         self.token = ""
-        """The ACL token of clients and commands."""
+        """The ACL token of clients and commands. By default they act as the owner of their host's region."""
         self._agents: dict[str, subprocess.Popen[bytes]] = {}
         self._environment = {**os.environ, "HOME": str(home)}
         certificates.make(home / "tls", "-cli")
@@ -127,9 +128,27 @@ class TwoRegions:
             server_name=f"server.{host[:2]}.nomad",
         )
 
+    def owner(self, host: str) -> str:
+        return owner_secret((self.home / f"{host[:2]}.token").read_text())
+
+    def bootstrap(self) -> dict[str, Any]:
+        """Create the first global token, and use it from now on."""
+        root = self.client("eu1").put("/v1/acl/bootstrap").data
+        self.token = root["SecretID"]
+        return root
+
+    def join(self, through: str) -> bool:
+        """The owner of `us` joins `eu`, with the token of the clients if there is one."""
+        tokens = (f"-token={self.owner('us1')}", f"-peer-token={self.token or self.owner('us1')}")
+        return self.orch("us1", "server", "join", *tokens, f"{self.net.address(through)}:{PORT}").returncode == 0
+
     def client(self, host: str, region: str = "") -> Client:
         return Client(
-            f"https://{self.net.address(host)}:{PORT}", self.token, region=region, tls=self.tls(host), timeout=60.0
+            f"https://{self.net.address(host)}:{PORT}",
+            self.token or self.owner(host),
+            region=region,
+            tls=self.tls(host),
+            timeout=60.0,
         )
 
     def orch(self, host: str, *words: str) -> subprocess.CompletedProcess[str]:
@@ -137,7 +156,7 @@ class TwoRegions:
         tls = self.tls(host)
         variables = {
             "ORCH_ADDR": self.client(host).address,
-            "ORCH_TOKEN": self.token,
+            "ORCH_TOKEN": self.token or self.owner(host),
             "ORCH_CACERT": tls.ca,
             "ORCH_CLIENT_CERT": tls.cert,
             "ORCH_CLIENT_KEY": tls.key,

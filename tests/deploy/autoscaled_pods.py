@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import json
 import os
-import secrets
 import shlex
 import shutil
 import signal
@@ -29,6 +28,7 @@ import yaml
 
 from orch.cluster.dev_ray.own_ray import RAY_ENVIRONMENT, private_home
 from tests.support.network import Network, network, run
+from tests.support.owner import RAY_TOKEN
 from tests.support.ray_cluster import BIN
 from tests.support.wait import wait_until
 
@@ -69,7 +69,7 @@ class Pods:
         self.shared, self._orders = self._own_directory("shared"), self._own_directory("orders")
         self.started: list[Pod] = []
         """The head comes first."""
-        self._token = secrets.token_hex(32)
+        self._token = RAY_TOKEN
         self._is_closing = threading.Event()
         self._controller = threading.Thread(target=self._control)
         (root / "data").mkdir()

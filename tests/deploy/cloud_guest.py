@@ -22,6 +22,7 @@ from typing import Any
 
 import yaml
 
+from orch.common.owner import owner_secret
 from tests.deploy.provisioning import DEPLOY, files_of
 from tests.support.network import Network, network, run
 from tests.support.wait import wait_until
@@ -88,7 +89,7 @@ class Site:
         (config / "local.json").write_text(json.dumps(local))
         self._start("server", ORCH, "agent", "-config", str(config))
         wait_until(lambda: self.get("status/leader"), "a leader", timeout=240)
-        self.environment["ORCH_TOKEN"] = json.loads(self.orch("acl", "bootstrap", "-json"))["SecretID"]
+        self.environment["ORCH_TOKEN"] = owner_secret(self.ray_token)
 
     def boot(self, image: Path, user_data: str, disk: Path) -> None:
         """qemu presents the seed as a FAT disk with NoCloud's label. Changes to the disks are discarded.

@@ -27,6 +27,7 @@ import pytest
 from orch.cli.teams.plan import policy_name
 from orch.sdk.client.sync_client import Client
 from tests.deploy.autoscaled_pods import IDLE_SECONDS, UID, Pod, Pods, autoscaled_pods
+from tests.support.owner import OWNER
 from tests.support.ports import free_port
 from tests.support.ray_cluster import BIN
 from tests.support.wait import wait_until
@@ -57,7 +58,7 @@ class Team:
         started = pods.orch(pods.head, "up", f"-option=ray.idle_timeout={IDLE_SECONDS}s")
         assert started.returncode == 0, started.stdout + started.stderr
         self._address = f"http://{pods.net.address('head')}:4646"
-        self.admin_token = Client(self._address).put("/v1/acl/bootstrap").data["SecretID"]
+        self.admin_token = Client(self._address, OWNER).put("/v1/acl/bootstrap").data["SecretID"]
         self.admin = Client(self._address, self.admin_token)
         created = pods.orch(pods.head, "team", "create", TEAM, "-unisolated", "-memory=4GiB", token=self.admin_token)
         assert created.returncode == 0 and "not protected from each other" in created.stderr, created.stderr

@@ -18,6 +18,7 @@ import yaml
 from orch.model.errors import Timeout
 from orch.sdk.client.sync_client import Client
 from tests.deploy.provisioning import DEPLOY
+from tests.support.owner import OWNER, RAY_TOKEN
 from tests.support.ports import free_port
 from tests.support.programs import program
 from tests.support.ray_cluster import RayCluster, worker_of
@@ -32,7 +33,7 @@ SPEC |= yaml.safe_load((RECIPE / "head-redis.yaml").read_text())["spec"]
 GROUPS = {"head": SPEC["headGroupSpec"]} | {group["groupName"]: group for group in SPEC["workerGroupSpecs"]}
 SERVERS = [name for name, group in GROUPS.items() if group["labels"].get("orch/server") == "true"]
 NODES = len(GROUPS) - 1
-SECRETS = {("orch-ray-token", "token"): secrets.token_hex(32), ("orch-redis", "password"): secrets.token_hex(16)}
+SECRETS = {("orch-ray-token", "token"): RAY_TOKEN, ("orch-redis", "password"): secrets.token_hex(16)}
 """What the commands in the headers of the two files create."""
 
 
@@ -154,7 +155,7 @@ def logs_of(api: Client, allocations: list[str]) -> list[str]:
 
 def test_orch_works_without_the_head_and_needs_no_command_when_the_head_is_replaced(gates, pods):
     assert "WARNING" not in pods.orch("up", "-servers", "3")
-    token = pods.ray.environment["ORCH_TOKEN"] = json.loads(pods.orch("acl", "bootstrap", "-json"))["SecretID"]
+    token = pods.ray.environment["ORCH_TOKEN"] = OWNER
     api, *other_servers = (Client(pods.url(name), token) for name in SERVERS)
     for kind in ("service", "batch"):
         (gates / kind).touch()

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import secrets
 import shutil
 import signal
 import subprocess
@@ -22,6 +21,7 @@ from orch.actors.wiring.memory import offered_mb
 from orch.cluster.dev_ray.own_ray import RAY_ENVIRONMENT, private_home
 from orch.sdk.client.sync_client import Client
 from tests.support.network import Network, network
+from tests.support.owner import OWNER, RAY_TOKEN
 from tests.support.ray_cluster import BIN
 from tests.support.shared_host import eventually
 from tests.support.wait import wait_until
@@ -43,7 +43,7 @@ class Pods:
     def __init__(self, root: Path, net: Network, cgroups: list[Path]) -> None:
         self.root, self.net, self._cgroups = root, net, cgroups
         self._running: dict[str, subprocess.Popen[bytes]] = {}
-        self._token, self._head = secrets.token_hex(32), f"{net.address('head')}:6379"
+        self._token, self._head = RAY_TOKEN, f"{net.address('head')}:6379"
         self._spec = next(yaml.safe_load_all((RECIPE / "raycluster.yaml").read_text()))["spec"]
         (root / "pod.hcl").write_text((RECIPE / "pod.hcl").read_text().replace('"/data/', f'"{root}/volume/'))
         for name in ("volume", *net.hosts):
@@ -121,8 +121,8 @@ def test_a_pod_offers_its_limits_and_its_replacement_keeps_the_state(pods: Pods)
     pods.start("head")
     pods.start("old")
     pods.up("old")
-    anonymous = Client(f"http://{pods.net.address('old')}:4646")
-    token = anonymous.put("/v1/acl/bootstrap").data["SecretID"]
+    owner = Client(f"http://{pods.net.address('old')}:4646", OWNER)
+    token = owner.put("/v1/acl/bootstrap").data["SecretID"]
     old, new = (Client(f"http://{pods.net.address(pod)}:4646", token) for pod in ("old", "new"))
 
     (stub,) = old.nodes()
@@ -145,5 +145,5 @@ def test_a_pod_offers_its_limits_and_its_replacement_keeps_the_state(pods: Pods)
     assert eventually(lambda: new.get("/v1/var/kept").data, "the server in the new pod")["Items"] == {"k": "v"}
     wait_until(lambda: starts.read_text() == f"{UID}\n" * 2, "the task to start again")
     assert [(one["ID"], one["Status"]) for one in new.nodes()] == [(stub["ID"], "ready")]
-    for connection in (*anonymous._idle, *old._idle, *new._idle):
+    for connection in (*owner._idle, *old._idle, *new._idle):
         connection.close()

@@ -124,7 +124,8 @@ def test_orch_dev_leaves_no_ingress_and_no_relay(team):
     team.run("dev", "pip install --no-deps orch-*.whl && touch log")
     team.run("dev", "orch dev -temporary -option=cloud.metadata_url=off > log 2>&1 & echo $! > pid")
     wait_until(lambda: "ready after" in (home / "log").read_text(), "orch dev to start", interval=0.2)
-    team.run("dev", f"cd project; curl --fail --output /dev/null $(orch serve -name facts {PROGRAM.name})")
+    team.run("dev", f"cd project; orch serve -name facts {PROGRAM.name} 2>&1 | grep '^  curl' > ../call")
+    team.run("dev", 'set -e; eval "$(cat call) --fail --output /dev/null"')
     assert team.running(INGRESS, "dev") and team.running(RELAY, "dev")
     team.run("dev", "kill $(cat pid)")
     for name in ("orch dev", INGRESS, RELAY):

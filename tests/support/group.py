@@ -36,7 +36,7 @@ class Group:
         if ray.network:
             self.addresses = [f"http://{ray.network.address(host)}:{self._port}" for host in HOSTS]
         ray.environment["ORCH_ADDR"] = self.addresses[0]
-        self.clients = [Client(address, timeout=30.0) for address in self.addresses]
+        self.clients = [Client(address, ray.token, timeout=30.0) for address in self.addresses]
 
     def up(self, *options: str) -> subprocess.CompletedProcess[str]:
         """Run `orch up`, which may reuse existing data."""
@@ -50,7 +50,7 @@ class Group:
         """Position of the leader; 0 if there is no leader."""
         for place, address in enumerate(self.addresses, 1):
             try:
-                found = Client(address, timeout=1.0).get("/v1/agent/self").data
+                found = Client(address, self.ray.token, timeout=1.0).get("/v1/agent/self").data
             except OrchError:
                 continue
             if found["stats"]["nomad"]["leader"] == "true":

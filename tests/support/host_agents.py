@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import secrets
 import shutil
 import signal
 import subprocess
@@ -23,10 +22,12 @@ from typing import Any
 import psutil
 
 from tests.support.network import Network, network
+from tests.support.owner import OWNER, RAY_TOKEN
 from tests.support.wait import wait_until
 
 ORCH = str(Path(sys.executable).parent / "orch")
 WEB = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+WEB.addheaders.append(("X-Nomad-Token", OWNER))
 CONFIG = """
 name      = "{name}"
 data_dir  = "{home}/{name}"
@@ -56,9 +57,9 @@ class Agents:
     def __init__(self, home: Path, net: Network, grace: str, servers: int = 3, ray: str = "") -> None:
         self.home, self.net = home, net
         self.servers = net.hosts[:servers]
-        self.environment = {**os.environ, "HOME": str(home)}
+        self.environment = {**os.environ, "HOME": str(home), "ORCH_TOKEN": OWNER}
         self.running: dict[str, subprocess.Popen[bytes]] = {}
-        (home / "token").write_text(secrets.token_hex(32) + "\n")
+        (home / "token").write_text(RAY_TOKEN + "\n")
         first, second = map(net.address, (self.servers * 2)[:2])
         for name in net.hosts:
             values = {"name": name, "home": home, "address": net.address(name), "first": first, "second": second}

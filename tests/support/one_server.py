@@ -37,6 +37,7 @@ class Cluster:
         request = urllib.request.Request(
             f"http://127.0.0.1:{self.port}{path}",
             method="GET" if body is None else "PUT",
+            headers={"X-Nomad-Token": self.ray.token},
             data=None if body is None else json.dumps(body).encode(),
         )
         try:

@@ -13,7 +13,9 @@ from pathlib import Path
 import psutil
 
 from orch.cluster.dev_ray.own_ray import RAY_ENVIRONMENT, private_home
+from orch.common.owner import owner_secret
 from tests.support.network import Network
+from tests.support.owner import RAY_TOKEN
 from tests.support.ports import free_port
 from tests.support.wait import wait_until
 
@@ -33,8 +35,10 @@ class RayCluster:
             **private_home(directory),
             "RAY_gcs_rpc_server_reconnect_timeout_s": "3600",  # as docs/deployment.md tells those who start Ray
             "ORCH_CONFIG": "",  # ignore /etc/orch
-            "RAY_AUTH_TOKEN": os.environ.get("RAY_AUTH_TOKEN", "t" * 40),
+            "RAY_AUTH_TOKEN": os.environ.setdefault("RAY_AUTH_TOKEN", RAY_TOKEN),  # so this process is an owner
         }
+        self.token = owner_secret(self.environment["RAY_AUTH_TOKEN"])
+        """The owner's secret, for a client on another host, or one that is not orch's."""
         self.environment.pop("RAY_ADDRESS", None)
         self.network = network
         self.host_address = "127.0.0.1"

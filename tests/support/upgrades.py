@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import secrets
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -16,6 +15,7 @@ import orch
 from orch.model.errors import OrchError
 from orch.sdk.client.sync_client import Client
 from tests.support.manual.examples import example
+from tests.support.owner import OWNER, RAY_TOKEN
 from tests.support.wait import wait_until
 
 SERVERS = "abc"
@@ -49,9 +49,8 @@ def install_old(hosts):
 
 
 def start_agents(hosts):
-    token = secrets.token_hex(32)
     for name in hosts.net.hosts:
-        hosts.run(name, f"umask 077; echo {token} > /etc/orch/ray-token")
+        hosts.run(name, f"umask 077; echo {RAY_TOKEN} > /etc/orch/ray-token")
         hosts.run(name, "setsid orch agent -config /etc/orch > agent.log 2>&1 &")
 
 
@@ -61,7 +60,7 @@ class Workload:
     def __init__(self, hosts):
         self.names = list(hosts.net.hosts)
         self.addresses = [f"http://{hosts.net.address(name)}:4646" for name in hosts.net.hosts]
-        self.client = Client(self.addresses[0])
+        self.client = Client(self.addresses[0], OWNER)
         self.written = {}
         """When the write of each variable was acknowledged."""
         self.maps = 0
@@ -89,7 +88,7 @@ class Workload:
                 future.result()
 
     def _write(self, name, address):
-        client = Client(address)
+        client = Client(address, OWNER)
         for number in count():
             if self._is_over.wait(0.5):
                 return
@@ -98,7 +97,7 @@ class Workload:
                 self.written[f"{name}/{number}"] = time.monotonic()
 
     def _map(self):
-        @orch.function(cluster=orch.connect(self.addresses[-1]), cpu=20, memory="200MiB")
+        @orch.function(cluster=orch.connect(self.addresses[-1], token=OWNER), cpu=20, memory="200MiB")
         def square(number):
             time.sleep(4)
             return number * number

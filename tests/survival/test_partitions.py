@@ -50,7 +50,7 @@ def test_a_partitioned_leader_is_replaced_and_rejoins(hosts: Network, group: Gro
                 hosts.cut(other, HOSTS[place - 1])
         cut = time.monotonic()
         pause = wait_until(lambda: writers.first_after(cut), "the others to write", timeout=60)
-        alone = Client(group.addresses[place - 1], timeout=30.0)
+        alone = Client(group.addresses[place - 1], group.ray.token, timeout=30.0)
         assert alone.get("/v1/namespaces", stale=True).data, "what it knows can still be read"
         if hears:
             with pytest.raises(NoLeader):

@@ -100,7 +100,8 @@ def test_an_upgrade_restarts_no_task_and_keeps_logs_and_exit_codes(released: Clu
     assert cluster.ray.orch("down").returncode == 0
     shutil.rmtree(cluster.ray.folder / "site/orch")  # an installer removes the files under the running supervisors too
     (task_dir(cluster, during) / "local/exit").touch()
-    up(cluster)
+    assert "orch up -acl=false" in cluster.ray.orch("up", "-data-dir", str(cluster.data_dir)).stderr
+    up(cluster, "-acl")
 
     (task_dir(cluster, after) / "local/exit").touch()
     for alloc in (during, after):
@@ -157,4 +158,4 @@ def test_up_over_a_running_release_keeps_tls_acls_and_tasks(released: Cluster) -
     up(cluster, *flags[1:])
     assert running() == before
     with pytest.raises(OrchError, match=r"(?i)permission denied"):
-        anonymous.jobs()
+        Client(address, "00000000-0000-0000-0000-000000000000", tls=tls).jobs()

@@ -24,7 +24,9 @@ from orch.config.files.layers import ACL, META, OPTION, SERVER_OPTION, is_agent_
 from orch.config.settings.records import DEFAULT_DATA_DIR, FakeNodeSettings
 from orch.model.errors import UserError
 from orch.model.spec.files.durations import parse_duration
+from orch.sdk.client import api
 from orch.sdk.client.contexts import Contexts
+from orch.sdk.client.sync_client import Client
 
 ADDRESS: Final = option("address", "Address of the Ray head. Overrides RAY_ADDRESS.", "auto", "address")
 OPTIONS: Final = (
@@ -32,6 +34,7 @@ OPTIONS: Final = (
     option("authoritative-region", "Region from which ACL objects, namespaces and node pools replicate.", "", "name"),
     option("retry-join", "API address of another region, to join until the join succeeds. Repeatable.", (), "address"),
     option("config", "Configuration file or directory, in Nomad's agent format. Repeatable.", (), "path"),
+    switch("acl", "Require tokens, as every new cluster does. -acl=false opens the cluster to all on its loopback."),
     option("option", "Node option. Repeatable.", (), "key=value"),
     option("server-option", "Server option. Repeatable.", (), "key=value"),
 )
@@ -64,8 +67,7 @@ _MAPS: Final = {"meta": META, "option": OPTION, "server-option": SERVER_OPTION}
     option("schedulers", "Number of schedulers per server.", 1, "n"),
     option("keyring-file", "File on each server's host with the key that encrypts the root keys.", "", "path"),
     option("raft-multiplier", "Factor from 1 to 10 for Raft's timeouts, for slow networks.", 1, "n"),
-    switch("secure", "Enable ACLs and mutual TLS, open the API to other hosts, and store your credentials."),
-    switch("acl", "Enable ACLs; `orch acl bootstrap` creates the first token. Only -acl=false disables them."),
+    switch("secure", "Open the API to other hosts with mutual TLS, and store your credentials."),
     switch("raw-exec", "Enable the raw_exec driver, which runs tasks without isolation."),
     switch("new", "Create a new, empty cluster even if hosts have data of a cluster whose servers are missing."),
     switch("skip-invalid-hosts", "Warn about hosts with an invalid file, label or version, and start the others."),
@@ -110,8 +112,6 @@ def up(call: Call) -> None:
         directory = Contexts(call.environment).directory / context
         call.say(f"Context: {context}. Back up {directory}: it has the management token and the CA's key")
         warn_of_overrides(call)
-    elif running.has_acl and call.on("acl"):
-        call.say(f"If the cluster has no management token yet, `{call.program} acl bootstrap` creates the first.")
 
 
 def _flags(call: Call) -> dict[str, Setting]:
@@ -232,6 +232,7 @@ def dev(call: Call) -> None:
         for number in (signal.SIGINT, signal.SIGTERM):
             signal.signal(number, lambda *_: stop.set())
         call.say(f"ready after {time.monotonic() - started:.1f} s: {running.address}")
+        call.say(f"web UI: {_ui_link(running)}")
         if context := Contexts(call.environment).current():
             _warn(call, f'commands use the context "{context}": for this cluster, set ORCH_ADDR={running.address}')
         call.say("its data is deleted at the end" if temporary else f"its data is kept in {running.data_dir}")
@@ -239,6 +240,14 @@ def dev(call: Call) -> None:
         while not stop.wait(1.0):  # signals are handled only between waits
             continue
         _say(call, "stopping")
+
+
+def _ui_link(running: cluster.Running) -> str:
+    """The link signs one browser in, within ten minutes. With TLS, this process may lack the certificates to ask."""
+    if not running.has_acl or running.address.startswith("https:"):
+        return f"{running.address}/ui/"
+    secret = api.put_acl_token_onetime().send(Client(running.address))["OneTimeToken"]["OneTimeSecretID"]
+    return f"{running.address}/ui/?ott={secret} (works once; later, run `orch ui`)"
 
 
 def _dev_files(call: Call) -> dict[str, Setting]:

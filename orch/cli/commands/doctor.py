@@ -30,6 +30,7 @@ from orch.model.errors import OrchError
 from orch.model.nodes.node import MAX_DYNAMIC_PORT, MIN_DYNAMIC_PORT
 from orch.model.options.drivers import BRIDGE_NAME
 from orch.sdk.client import api
+from orch.sdk.client.base import Caller
 
 GOOD, DOUBTFUL, BAD = "ok", "note", "wrong"
 COLOURS: Final = {GOOD: "32", DOUBTFUL: "33", BAD: "31"}
@@ -130,7 +131,14 @@ def _hosts() -> Iterator[Finding]:
     from orch.actors.hosts.dedicated import managed_hosts
     from orch.actors.hosts.survey import survey
     from orch.cluster.orders import current_results, errors_of
-    from orch.cluster.ray_checks import check_health_limits, check_ray, check_server_hosts, check_size, check_withheld
+    from orch.cluster.ray_checks import (
+        check_health_limits,
+        check_ray,
+        check_server_hosts,
+        check_size,
+        check_token,
+        check_withheld,
+    )
 
     try:
         hosts = supervisor.hosts()
@@ -145,6 +153,7 @@ def _hosts() -> Iterator[Finding]:
         versions = " or ".join(sorted({report.release.version for report in found.reports.values()} - {""}))
         yield Finding(GOOD, f"{enabled} host(s) have orch {versions} and a valid configuration")
     for check in (
+        *check_token(found.reports),
         *check_ray(found.reports),
         *check_withheld(found.reports),
         *check_server_hosts({host: report for host, report in found.reports.items() if report.disk.server}),
@@ -188,7 +197,7 @@ def _request_leader(call: Call) -> tuple[HTTPResponse, str]:
     """The response and its body, with a shorter timeout than the client's. Raises: OrchError."""
     try:
         with closing(call.client.connect(PROBE_SECONDS)) as connection:
-            connection.request("GET", f"{call.client.prefix}/v1/status/leader", headers=call.client.headers())
+            connection.request("GET", f"{call.client.prefix}/v1/status/leader", headers=Caller.headers(call.client))
             response = connection.getresponse()
             return response, response.read().decode("utf-8", "replace")
     except (OSError, HTTPException) as error:

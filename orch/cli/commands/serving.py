@@ -66,20 +66,20 @@ def serve(call: Call) -> int:
     found = cast(responses.EndpointStatus, endpoint.status())
     for problem in () if call.on("detach") else found["Problems"] or ():
         call.warn(f"Warning: {problem}")
-    if found["NeedsToken"] and not endpoint.tokens():
-        call.warn(f"Callers need a token:\n  TOKEN=$({call.command_for('endpoint token', name)})")
-        call.warn(f"  {_curl(call, found)}")
+    if found["NeedsToken"]:
+        new_token = f"$({call.command_for('endpoint token', name)})"
+        call.warn(f"Callers need a token. This call creates one:\n  {_curl(call, found, new_token)}")
     return 0
 
 
-def _curl(call: Call, found: responses.EndpointStatus) -> str:
+def _curl(call: Call, found: responses.EndpointStatus, token: str = "$TOKEN") -> str:
     url = next(iter(found["URLs"] or ()), "URL")
     tls = call.settings.tls
     words = ["curl"]
     if tls and tls.ca and found["HasClusterCertificate"]:
         words += ["--cacert", shell_word(tls.ca)]
     if found["NeedsToken"]:
-        words += ["-H", '"Authorization: Bearer $TOKEN"']
+        words += ["-H", f'"Authorization: Bearer {token}"']
     elif tls and tls.cert:
         words += ["--cert", shell_word(tls.cert), "--key", shell_word(tls.key or tls.cert)]
     return " ".join((*words, shell_word(url + (found["Check"] or "/"))))

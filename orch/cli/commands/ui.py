@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext, suppress
 from urllib.parse import parse_qs, quote
 
+from orch.cli.advice import is_owner
 from orch.cli.command import Call, command, switch
 from orch.cli.failure import Failure
 from orch.cli.lookup import find_alloc, is_name
@@ -23,7 +24,8 @@ def ui(call: Call) -> None:
     """Open the web UI in a browser.
 
     With an ID prefix, opens the page of that job, node, allocation or evaluation; a path such as /ui/queue opens that
-    page. With a context and a terminal, -proxy is the default unless -authenticate or -show-url is set.
+    page. In a terminal, -proxy is the default for a context or the cluster's owner, unless -authenticate or -show-url
+    is set.
     """
     if _uses_proxy(call):
         _through_proxy(call)
@@ -49,7 +51,9 @@ def _uses_proxy(call: Call) -> bool:
     """The proxy does not exit, so a script gets the proxy only on request."""
     if call.has("proxy"):
         return call.on("proxy")
-    return bool(call.settings.context) and call.is_terminal and not (call.on("authenticate") or call.on("show-url"))
+    if not call.is_terminal or call.on("authenticate") or call.on("show-url"):
+        return False
+    return bool(call.settings.context or (not call.client.token and is_owner(call)))
 
 
 def _through_proxy(call: Call) -> None:

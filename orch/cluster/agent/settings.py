@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
+from orch.common.owner import AGENT_TOKEN_FILE
 from orch.config.files import HostConfig
 from orch.config.files.joins import unsupported_join
 from orch.config.files.layers import AUTO
@@ -18,7 +19,6 @@ from orch.model.errors import UserError
 from orch.model.options.kinds import DURATION, is_true
 from orch.model.values import SECOND
 
-DEFAULT_TOKEN_FILE: Final = "/etc/orch/ray-token"
 MIN_TOKEN_LENGTH: Final = 16
 DEFAULT_HEAD_TIMEOUT: Final = 30
 MIN_HEAD_TIMEOUT: Final = 5.0
@@ -76,7 +76,7 @@ def agent_settings(host: HostConfig, config_paths: tuple[str, ...], flags: bytes
     if head_timeout < MIN_HEAD_TIMEOUT:
         raise UserError(f"ray.head_timeout must be at least {MIN_HEAD_TIMEOUT:g}s")
     join = tuple(parse_address(text, host.serf_port) for text in host.join)
-    token_file = Path(host.ray.get("token_file", DEFAULT_TOKEN_FILE))
+    token_file = Path(host.ray.get("token_file", AGENT_TOKEN_FILE))
     return AgentSettings(
         name=_host_name(host.name, data_dir),
         ip=_own_ip(host, join),

@@ -44,12 +44,13 @@ class HostFacts(Record):
     exposed_paths: tuple[str, ...] = ()
     """The data directory and the private paths of options, if other users of the host can access them."""
     audit_error: str = ""
+    has_owner: bool = False
 
 
 def checklist(state: Snapshot, settings: Mapping[str, object], host: HostFacts) -> tuple[HardeningCheck, ...]:
     """Every check, in the order of the documentation."""
     return (
-        *_access(state, settings),
+        *_access(state, settings, host),
         *_network(state, settings, host),
         *_storage(state, settings, host),
         *_nodes(state),
@@ -61,11 +62,11 @@ def _check(name: str, title: str, problem: str, fix: str) -> HardeningCheck:
     return msgspec.structs.replace(check, passed=False, detail=problem, fix=fix) if problem else check
 
 
-def _access(state: Snapshot, settings: Mapping[str, object]) -> Iterator[HardeningCheck]:
+def _access(state: Snapshot, settings: Mapping[str, object], host: HostFacts) -> Iterator[HardeningCheck]:
     problem = "" if is_on(settings) else "Anyone who reaches the API can run programs on every node."
-    if not problem and not state.acl_bootstrap_index():
+    if not problem and not host.has_owner and not state.acl_bootstrap_index():
         problem = "ACLs are not bootstrapped: the first caller of the bootstrap endpoint gets a management token."
-    yield _check("acl", "ACLs", problem, "Run `orch up -acl`, then `orch acl bootstrap`.")
+    yield _check("acl", "ACLs", problem, "Run `orch up -acl` on a Ray that requires a token.")
     is_open = principal_of_secret(state, "", 0).acl.grants_anything()
     problem = "Requests without a token have the privileges of the policy `anonymous`." if is_open else ""
     yield _check("anonymous", "Anonymous access", problem, "`orch acl policy delete anonymous`")

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from functools import lru_cache
+from hmac import compare_digest
 from typing import Final, NamedTuple
+
+from msgspec.structs import replace
 
 from orch.core.acl.acl import ACL, MANAGEMENT, Workload
 from orch.core.acl.capabilities import DENY
@@ -18,6 +21,8 @@ from orch.model.tenants.security import ACLPolicy, ACLToken
 
 ANONYMOUS: Final = ACLToken(accessor_id="anonymous", name="Anonymous Token", type="client", policies=("anonymous",))
 """The token of requests that send no token: it has the policy `anonymous`, if that exists."""
+OWNER: Final = ACLToken(accessor_id="owner", name="Cluster Owner", type="management")
+"""The token of whoever holds Ray's token. Servers derive its secret, so the state has neither."""
 
 
 class Principal(NamedTuple):
@@ -47,11 +52,13 @@ class Expired(UserError):
     status = 500
 
 
-def principal_of_secret(state: Snapshot, secret: str, now: int) -> Principal:
+def principal_of_secret(state: Snapshot, secret: str, now: int, owner_secret: str = "") -> Principal:
     """The caller with this token secret; '' is anonymous. `now` is in ns.
 
     Raises: Forbidden for an unknown secret, Expired.
     """
+    if owner_secret and secret.isascii() and compare_digest(secret, owner_secret):
+        return _owner(owner_secret)
     token = state.acl_token_by_secret(secret) if secret else ANONYMOUS
     if token is None:
         raise Forbidden("Permission denied")
@@ -60,6 +67,11 @@ def principal_of_secret(state: Snapshot, secret: str, now: int) -> Principal:
     if token.type == "management":
         return Principal(MANAGEMENT, token)
     return Principal(_merged(tuple(map(_source, policies_of(state, token)))), token)
+
+
+@lru_cache
+def _owner(secret: str) -> Principal:
+    return Principal(MANAGEMENT, replace(OWNER, secret_id=secret))
 
 
 def policies_of(state: Snapshot, token: ACLToken) -> tuple[ACLPolicy, ...]:

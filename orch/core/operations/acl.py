@@ -11,6 +11,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from orch.core.acl.policy import BadPolicy, read_policy
+from orch.core.acl.principals import OWNER
 from orch.core.operations.base import Decision, Operation, operation, write
 from orch.core.operations.context import Context
 from orch.core.operations.federation import leave_at_bootstrap
@@ -240,7 +241,7 @@ class CreateOneTimeToken(RecordOperation[OneTimeToken]):
 
 @operation("acl.onetime.exchange", lock="acl.onetime")
 class ExchangeOneTimeToken(RecordOperation[ACLToken]):
-    """Exchange a one-time secret for its token."""
+    """Exchange a one-time secret for its token. The log keeps the response, so the owner's token lacks its secret."""
 
     secret: str
 
@@ -248,7 +249,8 @@ class ExchangeOneTimeToken(RecordOperation[ACLToken]):
         if not self.secret:
             raise UserError("set OneTimeSecretID in the body")
         found = next((one for one in snapshot.one_time_tokens() if one.one_time_secret_id == self.secret), None)
-        token = None if found is None else snapshot.acl_token(found.accessor_id)
+        accessor = "" if found is None else found.accessor_id
+        token = OWNER if accessor == OWNER.accessor_id else snapshot.acl_token(accessor)
         if found is None or token is None or found.expires_at <= context.now:
             raise Forbidden("Permission denied")
         command = OneTimeTokenDelete(accessor_ids=(found.accessor_id,))

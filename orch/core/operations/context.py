@@ -28,6 +28,8 @@ class Settings(NamedTuple):
     token_max_ttl: int
     jobs: ServerSettings
     """The options of job validation, without the cluster's state: see `Context.job_settings`."""
+    has_owner: bool = False
+    """Whether the servers accept the owner's secret, so that a management token exists before the ACL bootstrap."""
 
     @classmethod
     def of(cls, given: Mapping[str, object]) -> Settings:

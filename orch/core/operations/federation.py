@@ -41,7 +41,7 @@ class StoreRevocations(Operation[WriteResponse]):
 
 def is_unverified(snapshot: Snapshot, settings: Settings) -> bool:
     """Whether regions can join without a token, and therefore lose their membership at the ACL bootstrap."""
-    return settings.has_acl and not snapshot.acl_bootstrap_index()
+    return settings.has_acl and not settings.has_owner and not snapshot.acl_bootstrap_index()
 
 
 def leave_at_bootstrap(snapshot: Snapshot, context: Context) -> tuple[RegionsMerge, ...]:

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import os
-from pathlib import Path
 from typing import Final
 
+from orch.common.owner import ray_token
 from orch.model.errors import DriverError
 from orch.model.jobs.job import Task
 
@@ -27,16 +27,6 @@ def driver_environment(task: Task) -> dict[str, str]:
         raise DriverError("ray_driver is set, but this node agent does not run on Ray")
     environment = {"RAY_ADDRESS": ray.get_runtime_context().gcs_address}
     environment |= {name: os.environ[name] for name in INHERITED if name in os.environ}
-    if token := _token():
+    if token := ray_token(os.environ):
         environment["RAY_AUTH_TOKEN"] = token
     return environment
-
-
-def _token() -> str:
-    """This process's own token, from the places where Ray looks, in Ray's order."""
-    if "RAY_AUTH_TOKEN" in os.environ:
-        return os.environ["RAY_AUTH_TOKEN"]
-    try:
-        return Path(os.environ.get("RAY_AUTH_TOKEN_PATH") or Path.home() / ".ray/auth_token").read_text().strip()
-    except FileNotFoundError:
-        return ""

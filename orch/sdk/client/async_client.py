@@ -24,7 +24,9 @@ import aiohttp
 from yarl import URL
 
 from orch.sdk.client.async_calls import AwaitedCalls
-from orch.sdk.client.base import REDIRECTS, Caller, Reply, as_body, error_of, read_reply
+from orch.sdk.client.base import REDIRECTS, TOKEN_HEADER, Caller, Reply, as_body, error_of, read_reply
+from orch.sdk.client.owner import candidates
+from orch.sdk.client.sync_client import Client
 
 MAX_LINE: Final = 64 << 10
 LARGE_BODY: Final = 1 << 20
@@ -38,6 +40,8 @@ class AsyncClient(Caller, AwaitedCalls):
 
     _session: aiohttp.ClientSession | None = None
     _pid = 0
+    _owner_secret: str | None = None
+    """Sent if the client has no token (`owner.py`). None until the first request."""
 
     async def request(self, method: str, path: str, body: Any, params: Mapping[str, object]) -> Reply:
         """Send one request and read its whole response.
@@ -96,12 +100,30 @@ class AsyncClient(Caller, AwaitedCalls):
     def _connected(self) -> aiohttp.ClientSession:
         self._drop_inherited()
         if self._session is None:
-            self._session = aiohttp.ClientSession(connector=connector_of(self), max_line_size=MAX_LINE)
+            trace = aiohttp.TraceConfig()
+            trace.on_connection_create_end.append(self._check_listener)
+            self._session = aiohttp.ClientSession(
+                connector=connector_of(self), max_line_size=MAX_LINE, trace_configs=[trace]
+            )
         return self._session
+
+    async def _find_owner_secret(self) -> str:
+        if not candidates(os.environ, self.port):
+            return ""
+        return await asyncio.to_thread(Client(self.address, tls=self.tls, timeout=self.timeout).current_token)
+
+    async def _check_listener(self, *_: object) -> None:
+        """Runs before a new connection is used, since the port may have another listener by now."""
+        if self._owner_secret and self._owner_secret != await self._find_owner_secret():
+            raise ConnectionAbortedError("the port has another listener now: create a new client")
 
     async def _send(
         self, method: str, url: URL, data: bytes | None, headers: Mapping[str, str], timeout: aiohttp.ClientTimeout
     ) -> aiohttp.ClientResponse:
+        if not self.token and self._owner_secret is None:
+            self._owner_secret = await self._find_owner_secret()
+        if not self.token and self._owner_secret:
+            headers = {**headers, TOKEN_HEADER: self._owner_secret}
         began = time.monotonic()
         retries = 0
         while True:

@@ -50,6 +50,7 @@ NEEDS_TLS: Final = 426
 TOO_MANY_REQUESTS: Final = 429
 REDIRECTS: Final = (301, 302, 303, 307, 308)
 """No client follows these statuses, since the token would go wherever they lead."""
+TOKEN_HEADER: Final = "X-Nomad-Token"
 MISSING_HEADER: Final = "X-Orch-Missing-Permission"
 BUSY_SECONDS: Final = 1.0
 """The pause of a wait after status 429, as the servers' `Retry-After` asks."""
@@ -190,18 +191,21 @@ class Caller:
 
     def headers(self) -> dict[str, str]:
         """The headers of every request. Raises: BadRequest."""
+        return self._given_headers()
+
+    def _given_headers(self) -> dict[str, str]:
         secrets = ",".join(f"{name}={value}" for name, value in self.plugin_secrets.items())
         for subject, value in (("the ACL token", self.token), ("a CSI secret", secrets)):
             if value and ("\r" in value or "\n" in value):  # the error of http.client would quote the value
                 raise BadRequest(
                     f"{subject} has a line ending, perhaps from a file that was saved on Windows: remove it"
                 )
-        headers = {"X-Nomad-Token": self.token, "X-Nomad-CSI-Secrets": secrets}
+        headers = {TOKEN_HEADER: self.token, "X-Nomad-CSI-Secrets": secrets}
         return {name: value for name, value in headers.items() if value}
 
     def headers_of(self, method: str, data: bytes | None) -> dict[str, str]:
         """The headers of one request, the same for each retry: the servers apply a write once per idempotency key."""
-        headers = self.headers()
+        headers = self._given_headers()
         if data:
             headers["Content-Type"] = "application/json"
         if method != "GET":

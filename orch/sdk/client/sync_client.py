@@ -11,7 +11,7 @@
 
 Parameters are keywords: `True` is sent as `true`, a list as repeated parameters, and None is omitted. A rejected
 request raises an error of `orch.model.errors` with the server's message. A client is thread-safe. `async_client.py` has
-the async version.
+the async version. Without a token, a client of its own host's cluster acts as the owner if it can (`owner.py`).
 """
 
 from __future__ import annotations
@@ -21,14 +21,20 @@ import os
 import time
 from collections import deque
 from collections.abc import Iterator, Mapping
+from contextlib import closing
 from typing import TYPE_CHECKING, Any, Final
+from weakref import WeakKeyDictionary
 
 from orch.common.platform import WINDOWS
-from orch.sdk.client.base import DEFAULT_ADDRESS, TLS, Caller, Reply, as_body, error_of, read_reply
+from orch.model.errors import OrchError
+from orch.sdk.client.base import DEFAULT_ADDRESS, TLS, TOKEN_HEADER, Caller, Reply, as_body, error_of, read_reply
 from orch.sdk.client.calls import Calls
+from orch.sdk.client.owner import proven_secret
 
 CHUNK: Final = 64 << 10
 IDLE_CONNECTIONS: Final = 32
+_PROVEN: Final[WeakKeyDictionary[http.client.HTTPConnection, str]] = WeakKeyDictionary()
+"""The owner's secret, for each connection whose server has proved that it knows the secret."""
 
 
 class Client(Caller, Calls):
@@ -90,6 +96,25 @@ class Client(Caller, Calls):
         finally:
             connection.close()
 
+    def current_token(self) -> str:
+        """The given token, or else the owner's secret if this is the user's own cluster. Raises: OrchError."""
+        if self.token:
+            return self.token
+        with closing(self.connect(self.timeout)) as connection:
+            try:
+                return self._owner_secret(connection)
+            except (OSError, http.client.HTTPException) as error:
+                raise self.broken(error) from error
+
+    def headers(self) -> dict[str, str]:
+        """The headers for a request that the caller sends at once, on a connection of its own. Raises: OrchError."""
+        headers = super().headers()
+        return {**headers, TOKEN_HEADER: token} if (token := self.current_token()) else headers
+
+    def _owner_secret(self, connection: http.client.HTTPConnection) -> str:
+        """Called for a new connection. A task that uses its API socket has an identity of its own."""
+        return "" if self.socket_path else proven_secret(connection, self.prefix)
+
     def connect(self, timeout: float | None) -> http.client.HTTPConnection:
         """A new connection to the server."""
         host, port = self.url.hostname or "", self.port
@@ -134,7 +159,10 @@ class Client(Caller, Calls):
             try:
                 if connection.sock is not None:
                     connection.sock.settimeout(seconds)
-                connection.request(method, target, data, headers)
+                elif not self.token:
+                    _PROVEN[connection] = self._owner_secret(connection)
+                secret = "" if self.token else _PROVEN.get(connection)
+                connection.request(method, target, data, {**headers, TOKEN_HEADER: secret} if secret else headers)
                 return connection.getresponse(), connection
             except (BrokenPipeError, ConnectionResetError, ConnectionAbortedError) as error:
                 connection.close()
@@ -144,6 +172,9 @@ class Client(Caller, Calls):
             except (OSError, http.client.HTTPException) as error:
                 connection.close()
                 raise self.broken(error) from error
+            except OrchError:
+                connection.close()
+                raise
 
 
 class _TLSConnection(http.client.HTTPConnection):

@@ -196,10 +196,11 @@ def _authorize(regions: LocalRegion, token: str) -> str:
     Raises: Forbidden.
     """
     server = regions.server
-    if not is_on(server.settings) or not server.state().acl_bootstrap_index():
+    if not is_on(server.settings) or regions.is_unverified:
         return ""
     with suppress(UserError):
-        if (principal := principal_of_secret(server.state(), token, server.clock.now())).acl.is_management:
+        principal = principal_of_secret(server.state(), token, server.clock.now(), server.owner_secret)
+        if principal.acl.is_management:
             return principal.accessor
     raise Forbidden(
         f'Permission denied: joining region "{regions.name}" needs a management token of that region. Pass the '

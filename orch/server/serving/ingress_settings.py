@@ -38,6 +38,7 @@ def config_of(settings: Mapping[str, Any], version: str) -> Config:
         cert_file=INGRESS_CERT_FILE.text(settings) or api.cert,
         key_file=INGRESS_KEY_FILE.text(settings) or api.key,
         client_ca_file=api.ca if api.must_verify and not is_on(settings) else "",
+        public_host=urlsplit(INGRESS_URL.text(settings)).hostname or "",
     )
 
 

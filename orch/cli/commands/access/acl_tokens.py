@@ -35,7 +35,7 @@ def token_text(token: responses.ACLToken) -> str:
 @command("[options]", JSON, TEMPLATE)
 def own(call: Call) -> None:
     """Show the current ACL token."""
-    if not call.client.token:
+    if not call.client.current_token():
         raise Failure("No token is set: pass -token, or set NOMAD_TOKEN")
     with call.trying("Error: cannot get your token"):
         token = call.send(api.get_acl_token_self())

@@ -16,7 +16,7 @@ from orch.model.errors import BadRequest, Forbidden, NotFound, OrchError
 from orch.sdk.client import api
 from orch.sdk.client.contexts import NONE, Context, Contexts, check_name
 from orch.sdk.client.settings import Settings, is_same_address, resolve
-from orch.task.pasting import shell_command
+from orch.task.pasting import shell_command, shell_word
 
 CHECK_SECONDS: Final = 10
 OVERRIDES: Final = ("ADDR", "TOKEN", "NAMESPACE", "REGION", "CACERT", "CAPATH", "CLIENT_CERT", "TLS_SERVER_NAME")
@@ -57,6 +57,44 @@ def add(call: Call) -> None:
     if previous not in ("", name):
         call.say(f"`{shell_command(f'{call.program} context use', previous)}` switches back.")
     warn_of_overrides(call)
+
+
+@command("[options]")
+def env(call: Call) -> None:
+    """Print the shell commands that give curl, nomad and Terraform the address and the credentials of this command.
+
+    The output has a secret: the token of the current context, or else the owner's token.
+
+    Example:
+      $ eval "$(orch context env)"
+      $ curl -H "X-Nomad-Token: $NOMAD_TOKEN" $NOMAD_ADDR/v1/jobs
+    """
+    client = call.client
+    with call.trying("Error: cannot find a token"):
+        token = client.current_token()
+        if not token and not _is_open(call):
+            raise Failure(
+                f"Error: this account has no token for {client.address}. Run this command on a host of the cluster, as "
+                f"the account that has Ray's token, or store an invitation with `{call.program} context add`"
+            )
+    values = {
+        "ADDR": client.address if client.socket_path else client.base_url,
+        "TOKEN": token,
+        "NAMESPACE": client.namespace,
+        "REGION": client.region,
+        "CACERT": client.tls.ca,
+        "CAPATH": client.tls.ca_folder,
+        "CLIENT_CERT": client.tls.cert,
+        "CLIENT_KEY": client.tls.key,
+        "TLS_SERVER_NAME": client.tls.server_name,
+    }
+    for name, value in values.items():  # a value that is left from another cluster must not apply to this one
+        call.say(f"export NOMAD_{name}={shell_word(value)}" if value else f"unset NOMAD_{name}")
+
+
+def _is_open(call: Call) -> bool:
+    """Whether the cluster lets a caller without a token do everything."""
+    return bool(call.client.get("/v1/ui/session").data["Management"])
 
 
 @command(is_remote=False)

@@ -9,6 +9,7 @@ import stat
 import sys
 from http.client import HTTPConnection, HTTPException
 
+from orch.cli.advice import is_owner
 from orch.cli.command import JSON, TEMPLATE, Call, command, option, switch
 from orch.cli.display.render import as_json
 from orch.cli.failure import Failure
@@ -93,7 +94,7 @@ def _as_curl(call: Call, method: str, target: str, *, has_body: bool) -> str:
     parts += [f"-H '{one}'" for one in call.texts("H")]
     if call.text("token"):
         parts.append(f"-H 'X-Nomad-Token: {call.text('token')}'")
-    elif call.client.token:
+    elif call.client.token or is_owner(call):
         parts.append('-H "X-Nomad-Token: ${NOMAD_TOKEN}"')
     return " \\\n  ".join([*parts, call.client.origin + target])
 

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple, TypeAlias, TypeVar
 from msgspec.structs import replace
 
 from orch.core.acl.acl import ACL, MANAGEMENT
-from orch.core.acl.principals import ANONYMOUS, Expired, principal_of_secret
+from orch.core.acl.principals import ANONYMOUS, OWNER, Expired, principal_of_secret
 from orch.core.operations.base import Decision, JobOperation, operation
 from orch.core.operations.context import Context
 from orch.core.state.snapshot import Snapshot
@@ -109,6 +109,8 @@ def acl_of(snapshot: Snapshot, origin: str, accessor: str, context: Context) -> 
     region cannot authenticate a local token. The origin's own API has checked the request already. Raises: Forbidden.
     """
     if origin == context.settings.region or not context.settings.has_acl:
+        return MANAGEMENT
+    if accessor == OWNER.accessor_id:  # the owner of a member region can read every global token anyway
         return MANAGEMENT
     if accessor in ("", ANONYMOUS.accessor_id):
         return principal_of_secret(snapshot, "", context.now).acl

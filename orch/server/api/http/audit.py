@@ -169,7 +169,10 @@ class AuditEntry:
 
     def _safe(self, value: str, limit: int) -> str:
         """A value to record. Callers sometimes paste a token's secret where its accessor ID belongs."""
-        is_secret = value and (value == self._token or self._server.state().acl_token_by_secret(value) is not None)
+        is_secret = value and (
+            value in (self._token, self._server.owner_secret)
+            or self._server.state().acl_token_by_secret(value) is not None
+        )
         value = REDACTED if is_secret else value[:limit]
         while limit < MAX_TEXT and len(json.dumps(value)) > limit + 2:  # an escaped character takes up to 12 bytes
             value = value[: len(value) // 2]

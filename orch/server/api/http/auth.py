@@ -35,6 +35,7 @@ LATE_SECONDS: Final = 10.0
 ON: Final = ("acl", "auth_methods", "login")
 OFF: Final = ("unsupported",)
 """Route modules: those in `ON` need ACLs enabled; the `/v1/acl/` routes of `OFF` exist only with ACLs disabled."""
+NO_TOKEN: Final = "No token was sent: `orch context env` prints the variables for curl, nomad and Terraform"
 NOBODY: Final = Principal(ACL())
 
 
@@ -91,7 +92,7 @@ class Authorizer:
         """The caller with this token secret or workload identity. Raises: Forbidden, Expired."""
         if token.count(".") == 2:
             return principal_of_claims(state, self._server.secrets.claims(token, state))
-        return principal_of_secret(state, token, self._server.clock.now())
+        return principal_of_secret(state, token, self._server.clock.now(), self._server.owner_secret)
 
     def accessor(self, token: str) -> str:
         """The name of a valid token; empty for any other."""

@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import re
-from functools import lru_cache
-from ipaddress import ip_address
 from typing import Final
-from urllib.parse import urlsplit
 
 from aiohttp import web
 
 from orch.model.errors import Forbidden
+from orch.server.api.connections.sites import is_foreign, public_host
 from orch.server.api.encoding.responses import GUESSED
 
 SHARED: Final = (
@@ -74,43 +72,24 @@ def check_site(request: web.Request, *, is_guarded: bool, is_local: bool) -> Non
         if is_write and not sends_token_later and not _has_token(request):
             check_tokenless(request)
         return
-    host = (request.url.host or "").rstrip(".")
-    if is_local and "." in host and not _is_address(host) and not host.endswith(".localhost"):
+    if is_local and (host := public_host(request)):
         raise Forbidden(f"host not allowed: this server is reached as localhost, not as {host}")
-    if is_write and _is_foreign(request):
+    if is_write and is_foreign(request):
         raise Forbidden("cross-origin writes are rejected while ACLs are disabled: enable ACLs and send a token")
 
 
 def check_tokenless(request: web.Request) -> None:
     """Reject a write without a token if a page of another origin sent it. Raises: Forbidden."""
-    if _is_foreign(request):
+    if is_foreign(request):
         raise Forbidden("cross-origin writes need an ACL token")
 
 
 def _reads_across_origins(request: web.Request) -> bool:
     """Whether a page of another origin asks for private data that `share` would let the page read."""
     is_private = request.path.startswith(SHARED) and not STATISTICS.fullmatch(request.path)
-    return is_private and "Origin" in request.headers and _is_foreign(request)
+    return is_private and "Origin" in request.headers and is_foreign(request)
 
 
 def _has_token(request: web.Request) -> bool:
     scheme, _, bearer = request.headers.get("Authorization", "").partition(" ")
     return bool((request.headers.get("X-Nomad-Token") or (bearer if scheme.lower() == "bearer" else "")).strip())
-
-
-def _is_foreign(request: web.Request) -> bool:
-    """Whether the browser's headers show a page of another origin."""
-    site = request.headers.get("Sec-Fetch-Site")
-    if site is not None:
-        return site not in ("same-origin", "none")
-    origin = request.headers.get("Origin")
-    return origin is not None and urlsplit(origin).netloc != request.host
-
-
-@lru_cache
-def _is_address(host: str) -> bool:
-    try:
-        ip_address(host)
-    except ValueError:
-        return False
-    return True

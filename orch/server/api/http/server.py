@@ -15,12 +15,13 @@ from urllib.parse import quote
 
 from aiohttp import web
 
+from orch.common.owner import PROOF_PATH, proof_of
 from orch.common.protocols.region_messages import CHUNK
 from orch.common.rpc.tunnels import CLIENTS, TASKS
 from orch.common.stalls import metered, watch_lag
 from orch.common.tasks import end_tasks
 from orch.core.operations.weight import is_heavy
-from orch.model.errors import NoLeader, OrchError, Overloaded
+from orch.model.errors import Forbidden, NoLeader, OrchError, Overloaded
 from orch.model.options.server import MAX_MAP_ENTRIES
 from orch.model.tenants.shares import Owner
 from orch.model.work import OVERLOAD_HEADER, WorkClass
@@ -34,11 +35,12 @@ from orch.server.api.connections.connection_limits import (
 from orch.server.api.connections.error_log import log_bug
 from orch.server.api.connections.grpc_relay import Relays
 from orch.server.api.connections.listener import open_port
+from orch.server.api.connections.sites import is_loopback
 from orch.server.api.connections.tls import files_of
 from orch.server.api.encoding.responses import error_response, text_response
 from orch.server.api.http import audit, callers, forwarding
 from orch.server.api.http.addressing import find_literally, resolved
-from orch.server.api.http.auth import Authorizer, authorizer_of, check_task, offered
+from orch.server.api.http.auth import NO_TOKEN, Authorizer, authorizer_of, check_task, offered
 from orch.server.api.http.blocking_query import BlockingQueries
 from orch.server.api.http.callers import Caller, Callers, TooManyRequests, Visit
 from orch.server.api.http.cors import allow, check_site, is_preflight, is_shared, share
@@ -69,7 +71,6 @@ ROUTE_MODULES: Final = (
 """Modules of `api.routes` whose import registers handlers."""
 MAX_FORWARDED: Final = 16 << 10
 """The longest request line from another region, which has added `region=` to the user's line."""
-LOOPBACK: Final = ("127.0.0.1", "::1", "localhost")
 SLICE_SECONDS: Final = 0.0005
 """The interpreter's switch interval: how long a thread that parses a large job may delay other requests."""
 POLL_SECONDS: Final = 1.0
@@ -130,6 +131,8 @@ def make_app(server: Server) -> web.Application:
             return await _dispatch(server, queries, router, authorizer, request)
         except OrchError as error:
             error.__traceback__ = None  # a frame that names the error would keep the request in a reference cycle
+            if isinstance(error, Forbidden) and server.owner_secret and not token_of(request):
+                error.args = (f"{error}. {NO_TOKEN}",)
             return _error_response(request, error)
         except web.HTTPException, ConnectionError:
             raise
@@ -228,9 +231,11 @@ async def _dispatch(
         await check_task(server, request.app[FRESHNESS], token_of(request))
     if path in ("/", "/ui"):
         return redirect(request, "/ui/")
+    if path == PROOF_PATH and server.owner_secret:
+        return web.Response(text=proof_of(server.owner_secret, request.query.get("nonce", "")))
     if is_preflight(request):
         return allow(request)
-    check_site(request, is_guarded=authorizer is not None, is_local=server.settings["http_host"] in LOOPBACK)
+    check_site(request, is_guarded=authorizer is not None, is_local=is_loopback(server.settings["http_host"]))
     visit = callers.current.get()
     arrival = Arrival(asyncio.get_running_loop().time(), server.replica.store.index)
     if visit.caller.is_paused:
@@ -410,9 +415,9 @@ async def _forward_unread(
 async def _is_first_join(server: Server, route: Route) -> bool:
     """Whether a region without any ACL token is asked to join: its tokens will come from the region that it joins.
 
-    Any caller could bootstrap such a region, so this grants nothing more.
+    Any caller could bootstrap such a region, so this grants nothing more. A cluster's owner has a token.
     """
-    if route.path != "/v1/agent/join" or server.state().acl_bootstrap_index():
+    if route.path != "/v1/agent/join" or server.owner_secret or server.state().acl_bootstrap_index():
         return False
     await server.replica.read_barrier()
     return not server.state().acl_bootstrap_index()

@@ -11,7 +11,8 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import asdict
 
-from orch.core.acl.principals import ANONYMOUS, policies_of
+from orch.core.acl.denials import DENIED
+from orch.core.acl.principals import ANONYMOUS, OWNER, policies_of, principal_of_secret
 from orch.core.operations.acl import (
     BootstrapACL,
     CreateOneTimeToken,
@@ -26,7 +27,7 @@ from orch.core.operations.preconditions import POLICY, ROLE, TOKEN
 from orch.core.state.rows.prefixes import ID_LENGTH
 from orch.core.state.snapshot import Snapshot
 from orch.model import responses
-from orch.model.errors import BadRequest
+from orch.model.errors import BadRequest, Forbidden
 from orch.model.record import Record
 from orch.model.tenants.security import ACLPolicy, ACLRole, ACLToken
 from orch.model.work import WorkClass
@@ -78,7 +79,12 @@ class BootstrapRequest(Record):
 
 @call("/v1/acl/bootstrap", needs=PUBLIC, gives=responses.ACLToken, takes=BootstrapRequest)
 async def bootstrap(server: Server, query: Query) -> ApiResponse:
-    """Create the first management token."""
+    """Create the first stored management token. If the cluster has an owner, the request needs the owner's token."""
+    state = server.state()
+    if server.owner_secret and not state.acl_bootstrap_index():
+        caller = principal_of_secret(state, query.token, server.clock.now(), server.owner_secret)
+        if not caller.acl.is_management:
+            raise Forbidden(DENIED)
     secret = query.read(BootstrapRequest, optional=True).bootstrap_secret
     bind_to(secret)
     members = ", ".join(server.regions.peers()) if server.regions.is_unverified else ""
@@ -217,7 +223,10 @@ async def exchange_one_time(server: Server, query: Query) -> Any:
     secret = query.read(ExchangeRequest, optional=True).one_time_secret_id
     bind_to(secret)
     reply = await ask(server, ExchangeOneTimeToken(secret))
-    return {"Index": reply.write_index, "Token": token_json(reply.record)}
+    token = reply.record
+    if token.accessor_id == OWNER.accessor_id:
+        token = msgspec.structs.replace(token, secret_id=server.owner_secret)
+    return {"Index": reply.write_index, "Token": token_json(token)}
 
 
 # --- policies --------------------------------------------------------------------------------------------------------

@@ -37,6 +37,7 @@ async def hardening(server: Server, query: Query) -> Any:
         ray_tls=os.environ.get("RAY_USE_TLS", "").lower() in ("1", "true"),
         exposed_paths=await asyncio.to_thread(lambda: tuple(_exposed_paths(server.settings))),
         audit_error=server.audit.error if server.audit else "",
+        has_owner=bool(server.owner_secret),
     )
     return full(checklist(server.state(), server.settings, facts))
 

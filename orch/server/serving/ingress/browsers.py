@@ -8,6 +8,7 @@ from aiohttp import web
 from multidict import CIMultiDict
 
 from orch.model.serving.routes import Route
+from orch.server.api.connections.sites import is_foreign, public_host
 
 PREFLIGHT_SECONDS: Final = 600
 """How long a browser may remember the response to a preflight."""
@@ -23,6 +24,16 @@ def is_navigation(request: web.BaseRequest) -> bool:
 def _allowed_origin(request: web.BaseRequest, route: Route) -> str:
     origin = request.headers.get("Origin", "") if route.allowed_origins else ""
     return origin if origin in route.allowed_origins or "*" in route.allowed_origins else ""
+
+
+def site_problem(request: web.BaseRequest, route: Route | None, *, is_local: bool, own_host: str) -> str:
+    """Why an ingress that checks no token rejects a request of another site's page; empty for any other request."""
+    if is_local and (host := public_host(request)) not in ("", own_host):
+        return f"host not allowed: this ingress is reached as localhost, not as {host}"
+    if not is_foreign(request) or (route and _allowed_origin(request, route)):
+        return ""
+    is_link = request.method == "GET" and request.headers.get("Sec-Fetch-Dest") == "document"
+    return "" if is_link else "cross-site requests are rejected: name the page's origin with `orch serve -allow-origin`"
 
 
 def preflight(request: web.BaseRequest, route: Route) -> web.Response | None:

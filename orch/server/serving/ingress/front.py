@@ -18,7 +18,7 @@ from orch.model.serving.endpoint_load import Load
 from orch.model.serving.endpoints import HEALTH_PATH, token_digest
 from orch.model.serving.routes import Update
 from orch.server.api.connections.turn_budget import turn_budget
-from orch.server.serving.ingress.browsers import allow_origin, is_navigation, preflight
+from orch.server.serving.ingress.browsers import allow_origin, is_navigation, preflight, site_problem
 from orch.server.serving.ingress.connections import Connection, Connections
 from orch.server.serving.ingress.endpoint import Call, Endpoint
 from orch.server.serving.ingress.forwarding import Exchange, Written
@@ -36,13 +36,14 @@ class Front:
     `has_news` is set when a request has found its endpoint asleep, so that the load is reported at once.
     """
 
-    def __init__(self, *, needs_token: bool) -> None:
+    def __init__(self, *, needs_token: bool, is_local: bool = True, own_host: str = "") -> None:
         self.endpoints: dict[str, Endpoint] = {}
         self.has_news = asyncio.Event()
         self.is_retiring = False
         self.seats, self.read_ahead = Seats(SEATS), Seats(READ_AHEAD_BYTES)
         self.connections = Connections(web.Server(self._handle, handler_cancellation=True))
         self._needs_token = needs_token
+        self._site_problem = partial(site_problem, is_local=is_local, own_host=own_host)
         self._closing: set[asyncio.Task[None]] = set()
         self._budget = turn_budget()
 
@@ -95,6 +96,9 @@ class Front:
     async def _route(self, request: web.BaseRequest, connection: Connection) -> web.StreamResponse:
         prefix, has_slash, rest = split_target(request.raw_path)
         endpoint = self.endpoints.get(prefix)
+        if not self._needs_token and (problem := self._site_problem(request, endpoint and endpoint.route)):
+            await self._budget.turn("")
+            return Rejection(403, problem).response()
         secret = self._valid_secret(request, endpoint)
         if endpoint is None or secret is None:
             await self._budget.turn("")

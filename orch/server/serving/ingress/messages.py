@@ -28,6 +28,8 @@ class Config(Record, tag=True):
     key_file: str = ""
     client_ca_file: str = ""
     """If set, callers need a certificate of this CA."""
+    public_host: str = ""
+    """The host of `ingress.url`, which a reverse proxy may pass on."""
 
 
 class Retire(Record, tag=True):

@@ -18,6 +18,7 @@ from orch.model.serving.endpoint_load import LoadReport
 from orch.model.serving.routes import Update
 from orch.model.values import host_port
 from orch.node.serving.relay.wire import probe_when_quiet
+from orch.server.api.connections.sites import is_loopback
 from orch.server.api.connections.tls_layer import TlsLayer
 from orch.server.serving.ingress.control import retire
 from orch.server.serving.ingress.front import Front
@@ -37,7 +38,9 @@ class Ingress:
     def __init__(self, config: Config) -> None:
         self._config = config
         self._socket_path = Path(config.directory, SOCKET)
-        self._front = Front(needs_token=config.needs_token)
+        self._front = Front(
+            needs_token=config.needs_token, is_local=is_loopback(config.host), own_host=config.public_host
+        )
         self._link: asyncio.StreamWriter | None = None
         self._tasks: list[asyncio.Task[None]] = []
         self._reported_at = time.monotonic()
