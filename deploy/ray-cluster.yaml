@@ -6,7 +6,7 @@
 #   RAY_AUTH_MODE=token ray get-auth-token --generate > /dev/null
 #   ray up deploy/ray-cluster.yaml
 #   ray exec deploy/ray-cluster.yaml '. /opt/orch/ray.env && ray status'   # until all hosts are listed
-#   ray exec deploy/ray-cluster.yaml '. /opt/orch/ray.env && orch up -servers 3 -acl'
+#   ray exec deploy/ray-cluster.yaml '. /opt/orch/ray.env && orch up -servers 3'
 #
 # `orch up` is a step of its own because the head starts the workers only after `ray up` has returned.
 cluster_name: orch

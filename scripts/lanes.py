@@ -46,7 +46,7 @@ LANES: Final = {
     ),
     "head-redis": Lane(("deploy/test_head_redis.py",), ("redis",)),
     "evictions": Lane(("deploy/test_evictions.py",)),
-    "plugins": Lane(("plugin/",), ("nomad", "podman_plugin", "protocols")),
+    "plugins": Lane(("plugin/", "sdk/client/test_owner.py"), ("nomad", "podman_plugin", "protocols")),
     "job-fields": Lane(("scenarios/test_documented.py",)),
     "scenarios": Lane(("scenarios/",)),
     "containers": Lane(("drivers/", "common/platform/", "node/", "scenarios/test_documented_containers.py")),

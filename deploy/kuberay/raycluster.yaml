@@ -5,7 +5,7 @@
 #   kubectl create secret generic orch-ray-token --from-literal=token="$(openssl rand -hex 32)"
 #   kubectl apply -f deploy/kuberay/raycluster.yaml
 #   kubectl exec service/orch-api -- orch up -servers 3     # when all pods are ready, and after a head without Redis is replaced
-#   kubectl exec service/orch-api -- orch acl bootstrap
+#   kubectl exec service/orch-api -- orch context env       # the owner's token
 #
 # The pods have no privileges, so create teams with `orch team create NAME -unisolated`. head-redis.yaml adds Redis.
 apiVersion: ray.io/v1

@@ -80,7 +80,7 @@ variable "datacenter" {
 }
 
 variable "acl_enabled" {
-  description = "Whether the API needs tokens. Run `orch acl bootstrap` on a server host for the first token."
+  description = "Whether the API needs tokens. On a host, `sudo orch context env` prints the owner's token."
   type        = bool
   default     = true
 }

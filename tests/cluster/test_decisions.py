@@ -562,7 +562,7 @@ def test_no_host_stays_out_while_it_is_unclear_which_cluster_is_meant(site: Site
 
 def test_neither_copy_of_a_server_starts(site: Site) -> None:
     prepare_servers(site.data, (1, "x"), (2, "x"), (2, "x"))
-    assert site.up({"data_dir": site.data}, skips_invalid_hosts=True).servers == ("10.0.0.1",)
+    assert site.up({"data_dir": site.data, ACL: 1}, skips_invalid_hosts=True).servers == ("10.0.0.1",)
     assert sum("both hold server 2" in warning for warning in site.warnings) == 2
 
 

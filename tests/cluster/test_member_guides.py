@@ -35,9 +35,9 @@ class Laptop:
         self.directory = Path(self.environment["HOME"])
 
     def adapt(self, text: str) -> str:
-        """With ACLs, an endpoint needs a token, and the `curl` line that its status shows."""
-        call = 'TOKEN=$(orch endpoint token greeter 2>/dev/null); eval "$(orch endpoint status greeter | grep ^curl)"'
-        return text.replace("curl $(cat url)", call)
+        """With TLS, an endpoint needs the `curl` line that its status shows."""
+        call = 'TOKEN=$(cat token); eval "$(orch endpoint status greeter | grep ^curl)"'
+        return text.replace('curl -H "Authorization: Bearer $(cat token)" $(cat url)', call)
 
     def launcher(self, directory: Path) -> list[str]:
         return [*self.hosts.enter("laptop"), "env", "-C", str(directory)]

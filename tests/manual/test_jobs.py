@@ -114,7 +114,7 @@ def check_proxy_template(shell: Shell) -> None:
 
 def check_command_line_clients(shell: Shell) -> None:
     link = example("reference/clients.md", "ln -s").replace("/usr/local/bin", ".")
-    assert "web" in shell.run(f'{example("reference/clients.md", "export NOMAD_ADDR")}PATH="$PWD:$PATH"\n{link}')
+    assert "web" in shell.run(f'{example("reference/clients.md", "orch context env")}PATH="$PWD:$PATH"\n{link}')
     assert (
         "/v1/jobs" in json.loads(shell.run(example("reference/clients.md", "openapi.json") + "cat orch.json"))["paths"]
     )

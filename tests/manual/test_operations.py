@@ -107,11 +107,11 @@ def test_acls_login_and_the_keyring_file(tmp_path: Path) -> None:
     issuer = Issuer(key)
     try:
         with cluster_shell(tmp_path, server_options=options) as shell:
-            script = example("security.md", "orch acl bootstrap")
+            script = example("security.md", "orch acl policy apply readers")
             shell.write("readers.hcl", re.search(r"# (namespace .*)", script)[1])
-            bootstrap, rest = without(script, "orch up").split("\n", 1)
-            shell.environment["NOMAD_TOKEN"] = re.search(r"Secret ID *= (\S+)", shell.run(bootstrap))[1]
-            assert "[readers]" in shell.run(without(rest, "export NOMAD_TOKEN"))
+            shell.environment["NOMAD_TOKEN"] = re.search(r"Secret ID *= (\S+)", shell.run("orch acl bootstrap"))[1]
+            assert "[readers]" in shell.run(script)
+            assert shell.run(example("security.md", "orch context env")).rstrip().endswith("[]")
             shell.replacements |= {f"https://{name}.example.org": issuer.address for name in ("id", "token")}
             shell.environment["CI_TOKEN"] = signed(
                 key, iss=issuer.address, aud="orch", repository="shop/web", iat=now, exp=now + 900

@@ -10,6 +10,7 @@ import pytest
 import orch
 from tests.support.manual.shell import cluster_shell
 from tests.support.manual.transcripts import Reader, Step, matches, on_screen, steps
+from tests.support.owner import OWNER
 from tests.support.serving import ingresses
 from tests.support.threaded_cluster import ThreadedCluster
 from tests.support.wait import wait_until
@@ -47,9 +48,14 @@ def test_the_queue_page(reader: Reader) -> None:
 
 @pytest.mark.slow
 @pytest.mark.extended
-def test_the_guide_to_serving(reader: Reader) -> None:
-    with ingresses(ThreadedCluster("", reader.shell.cluster, reader.shell.loop)):
-        reader.follow("serving.md")
+def test_the_guide_to_serving(tmp_path: Path) -> None:
+    settings = {"network_interface": "lo", "options": {"memory_total_mb": "32768"}, "owner_secret": OWNER}
+    with (
+        cluster_shell(tmp_path, server_options={"acl_enabled": "1"}, **settings) as shell,
+        ingresses(ThreadedCluster("", shell.cluster, shell.loop)),
+    ):
+        shell.environment["NOMAD_TOKEN"] = OWNER
+        Reader(shell).follow("serving.md")
 
 
 def test_a_block_is_split_into_commands_and_output() -> None:

@@ -42,6 +42,7 @@ class LocalCluster:
     address: str = ""
     unreachable_hosts: set[str] = field(default_factory=set)
     """Hosts on which the leader cannot stop a server."""
+    owner_secret: str = ""
 
     @property
     def server(self) -> Server:
@@ -58,7 +59,8 @@ class LocalCluster:
         settings_.setdefault("cluster_id", (known and known.cluster_id) or self.cluster_id)
         settings = ServerSettings(id=server_id, voters=voters, data_dir=self.server_dir(server_id), **settings_)
         self.start_broker(server_id)
-        server = open_server(settings, self.peers.seen_from(f"server-{server_id}"), LocalLauncher(self), duties=())
+        peers = self.peers.seen_from(f"server-{server_id}")
+        server = open_server(settings, peers, LocalLauncher(self), duties=(), owner_secret=self.owner_secret)
         self.peers.add(f"server-{server_id}", server)
         self.servers[server_id] = server
         return server
@@ -154,6 +156,7 @@ async def local_cluster(
     schedulers: int = 1,
     http: bool = False,
     server_options: Mapping[str, str] = MappingProxyType({}),
+    owner_secret: str = "",
     **node: Any,
 ) -> AsyncIterator[LocalCluster]:
     """A cluster with a leader and ready nodes, which is stopped afterwards."""
@@ -161,7 +164,7 @@ async def local_cluster(
         # A scheduler collects garbage as it starts. The objects of earlier tests would stall the servers for seconds.
         gc.collect()
         gc.freeze()
-    cluster = LocalCluster(directory)
+    cluster = LocalCluster(directory, owner_secret=owner_secret)
     voters = tuple(range(1, servers + 1))
     try:
         for server_id in voters:

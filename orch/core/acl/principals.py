@@ -17,11 +17,11 @@ from orch.model.errors import Forbidden, UserError
 from orch.model.options.server import ACL_ENABLED
 from orch.model.run_data.names import release_of, variable_path
 from orch.model.runs.kinds import owns_secrets
-from orch.model.tenants.security import ACLPolicy, ACLToken
+from orch.model.tenants.security import OWNER_ACCESSOR, ACLPolicy, ACLToken
 
 ANONYMOUS: Final = ACLToken(accessor_id="anonymous", name="Anonymous Token", type="client", policies=("anonymous",))
 """The token of requests that send no token: it has the policy `anonymous`, if that exists."""
-OWNER: Final = ACLToken(accessor_id="owner", name="Cluster Owner", type="management")
+OWNER: Final = ACLToken(accessor_id=OWNER_ACCESSOR, name="Cluster Owner", type="management")
 """The token of whoever holds Ray's token. Servers derive its secret, so the state has neither."""
 
 

@@ -10,6 +10,9 @@ import msgspec
 from orch.model.record import Record
 from orch.model.values import Json
 
+OWNER_ACCESSOR: Final = "owner"
+"""The accessor ID of the token that servers derive from Ray's token."""
+
 
 class NamespaceCapabilities(Record):
     """The drivers and network modes that a namespace's jobs may use.

@@ -16,6 +16,7 @@ from orch.model.errors import BadRequest, Conflict, NotFound, OrchError
 from orch.model.runs.run_json import run_of
 from orch.model.spec.files.durations import format_duration
 from orch.model.spec.python.serve_settings import ServeSettings
+from orch.model.tenants.security import OWNER_ACCESSOR
 from orch.sdk.client import api
 from orch.sdk.client.sync_client import Client
 from orch.sdk.cluster import current
@@ -60,9 +61,9 @@ def submit_release(settings: ServeSettings, program: str, args: Sequence[str]) -
     namespace = settings.get("namespace") or client.namespace or "default"
     offers = api.get_ingress(namespace=namespace).send(client)
     if not settings.get("network") and not offers["HasBridge"]:
-        if offers["NeedsToken"]:
+        if offers["NeedsToken"] and api.get_acl_token_self().send(client)["AccessorID"] != OWNER_ACCESSOR:
             raise BadRequest(f"{NO_BRIDGE}. With -network host, the program's port is open to callers without a token")
-        log.warning("%s, so the replicas use their hosts' networks", NO_BRIDGE)
+        log.warning("%s, so the replicas use their hosts' networks, where their own ports need no token", NO_BRIDGE)
         options.settings["network"] = "host"
     existing = _existing(client, namespace, options.name)
     needed = (Path(program).resolve(),) * is_script
