@@ -6,6 +6,7 @@ As a program, this module drives Chromium in a host's network namespace.
 import asyncio
 import json
 import re
+import shlex
 import subprocess
 import sys
 import tempfile
@@ -24,6 +25,7 @@ JOB = json.dumps({"Job": {"ID": "stranger", "Type": "batch", "TaskGroups": [{"Na
 ATTEMPTS = f"""
 status() {{ curl --silent --output /dev/null --write-out '%{{http_code}} ' "$@"; }}
 status {API}/v1/var/canary
+status --header "X-Nomad-Token: $NOMAD_TOKEN" {API}/v1/var/canary
 status {API}/v1/nodes
 status {API}/debug/pprof/cmdline
 status --request PUT --data '{JOB}' {API}/v1/jobs
@@ -33,24 +35,28 @@ status http://127.0.0.1:4656/default/files/greeting
 echo
 curl --silent {API}/v1/var/canary
 cat "$1"/.ray/auth_token "$1"/.config/orch/contexts/*.token 2>/dev/null
-env | grep -E 'RAY_AUTH_TOKEN|(NOMAD|ORCH)_TOKEN'
+env | grep -E 'RAY_AUTH_TOKEN|ORCH_TOKEN'
 exit 0
 """
-SERVE = "orch serve -name files -cpus 0.02 -memory 100MiB -- sh -c 'exec python -m http.server -b 127.0.0.1 $PORT'"
+SMALL = "-cpus 0.02 -memory 100MiB"
+SERVER = "sh -c 'exec python -m http.server -b 127.0.0.1 $PORT'"
 
 
 def check_only_the_owner_has_access(hosts, host):
     hosts.run(host, "orch var put canary key=canary-value; mkdir site; printf hello > site/greeting")
-    (curl,) = re.findall(r"^  (curl .*)", hosts.run(host, f"cd site; {SERVE}"), re.MULTILINE)
-    assert "greeting</a>" in hosts.run(host, curl)
+    # Without a default route, a replica listens on loopback, where only its own host's ingress reaches it.
+    place = shlex.quote(f"${{node.unique.name}} = {host}")
+    served = hosts.run(host, f"cd site; orch serve -name files {SMALL} -constraint {place} -- {SERVER}")
+    (curl,) = re.findall(r"^  (curl .*)", served, re.MULTILINE)
+    assert "greeting</a>" in hosts.run(host, curl, timeout=60)
     read = 'curl --silent -H "X-Nomad-Token: $NOMAD_TOKEN" $NOMAD_ADDR/v1/var/canary'
     assert "canary-value" in hosts.run(host, f'set -e; eval "$(orch context env)"; {read}')
 
     hosts.write(host, "site/attempts", ATTEMPTS)
-    for runner in (OTHER, "orch run -cpus 0.02 -memory 100MiB"):
+    for runner in (OTHER, f"orch run {SMALL}"):
         printed = hosts.run(host, f'cd site; {runner} sh attempts "$HOME" 2>/dev/null')
         statuses, denial = printed.strip().splitlines()
-        assert statuses.split() == ["403"] * 6 + ["401"]
+        assert statuses.split() == ["403"] * 7 + ["401"]
         assert denial.endswith("`orch context env` prints the variables for curl, nomad and Terraform")
     assert "stranger" not in hosts.run(host, "orch job status")
     hosts.run(host, "orch job stop -purge files")

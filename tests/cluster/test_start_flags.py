@@ -66,9 +66,10 @@ def test_dev(tmp_path: Path) -> None:
     line = (
         "dev", f"-http-port={port}", f"-config={config}", f"-data-dir={tmp_path}/data", "-fake-nodes=2", "-region=us",
         "-authoritative-region=eu", f"-retry-join={peer}", "-option=memory_total_mb=7777",
-        "-server-option=job_default_priority=61",
+        "-server-option=job_default_priority=61", "-acl=false",
     )  # fmt: skip
     with dev_cluster(tmp_path, port, *line) as client:
+        assert not client.current_token()
         assert own_node(client)["NodeResources"]["Memory"]["MemoryMB"] == 7777
         wait_until(lambda: len(client.get("/v1/nodes").data) == 3, "the fake nodes")
         federation = client.get("/v1/operator/federation").data

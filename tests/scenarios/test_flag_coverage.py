@@ -101,7 +101,8 @@ NAMED: Final = {
     "cluster/test_start_flags.py::test_a_dev_agent_takes_the_flags_of_an_agent": "agent -dev",
     "cluster/test_kept_data.py::test_the_next_start_has_the_data_but_not_the_flags": "dev -temporary",
     "cluster/test_start_flags.py::test_dev": (
-        "dev -http-port -config -data-dir -fake-nodes -region -authoritative-region -retry-join -option -server-option"
+        "dev -http-port -config -data-dir -fake-nodes -region -authoritative-region -retry-join -option -server-option "
+        "-acl"
     ),
     "cluster/test_start_flags.py::test_up_and_down": (
         "up -data-dir -http-port -http-host -servers -datacenter -node-class -node-pool -meta -region -retry-join "
