@@ -6,7 +6,6 @@ As a program, this module drives Chromium in a host's network namespace.
 import asyncio
 import json
 import re
-import shlex
 import subprocess
 import sys
 import tempfile
@@ -45,8 +44,9 @@ SERVER = "sh -c 'exec python -m http.server -b 127.0.0.1 $PORT'"
 def check_only_the_owner_has_access(hosts, host):
     hosts.run(host, "orch var put canary key=canary-value; mkdir site; printf hello > site/greeting")
     # Without a default route, a replica listens on loopback, where only its own host's ingress reaches it.
-    place = shlex.quote(f"${{node.unique.name}} = {host}")
-    served = hosts.run(host, f"cd site; orch serve -name files {SMALL} -constraint {place} -- {SERVER}")
+    for other in set(hosts.net.hosts) - {host}:
+        hosts.run(other, "orch node eligibility -disable -self")
+    served = hosts.run(host, f"cd site; orch serve -name files {SMALL} -- {SERVER}")
     (curl,) = re.findall(r"^  (curl .*)", served, re.MULTILINE)
     assert "greeting</a>" in hosts.run(host, curl, timeout=60)
     read = 'curl --silent -H "X-Nomad-Token: $NOMAD_TOKEN" $NOMAD_ADDR/v1/var/canary'
