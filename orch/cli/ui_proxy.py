@@ -23,7 +23,7 @@ from yarl import URL
 from orch.cli.loopback_proxy import copy_messages, is_key, listening, stream_response
 from orch.model.errors import OrchError
 from orch.sdk.client.async_client import connector_of, reject_redirect
-from orch.sdk.client.base import Caller
+from orch.sdk.client.sync_client import Client
 
 HOST: Final = "127.0.0.1"
 TOKEN_HEADER: Final = "X-Nomad-Token"
@@ -45,7 +45,7 @@ WRONG_KEY: Final = "Permission denied: open the link that `orch ui` has printed"
 class Proxy:
     """Forwards the requests of the web UI to the server of `client`."""
 
-    def __init__(self, client: Caller, session: aiohttp.ClientSession) -> None:
+    def __init__(self, client: Client, session: aiohttp.ClientSession) -> None:
         self._client = client
         self._session = session
         self._key = secrets.token_urlsafe(32)
@@ -157,7 +157,7 @@ async def masked(parts: AsyncIterable[bytes], token: str) -> AsyncIterator[bytes
 
 
 @asynccontextmanager
-async def serve(client: Caller) -> AsyncIterator[Proxy]:
+async def serve(client: Client) -> AsyncIterator[Proxy]:
     """A proxy that listens on a free port."""
     async with aiohttp.ClientSession(
         connector=connector_of(client),
