@@ -123,7 +123,7 @@ def _check_access(plan: Plan, changes: Changes, warn: Warn) -> None:
     found = plan.found
     problems = [f"{check.text}. Fix: {check.fix}" for check in check_token(found.reports) if check.fix]
     problems += filter(None, [access.problem_of(plan.layer, found.reports, plan.settings)])
-    releases = (one.release for one in (*found.reports.values(), *found.descriptions.values()))
+    releases = [one.release for one in found.reports.values()] + [one.release for one in found.descriptions.values()]
     is_upgrading = any(release != own_release() for release in releases)
     is_excused = not plan.founding and not changes.names_settings and (changes.skips_invalid_hosts or is_upgrading)
     if problems and not is_excused:

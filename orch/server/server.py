@@ -145,9 +145,10 @@ class Server:
         self.history = Pieces(Backend(replica, self.rpc, self.run_data, self.clock, self.ids), self.settings)
         self.regions = Regions(
             regions.Owner(
-                self.settings, self.operation_settings, replica, self.clock, self.audit, self.execute, self.facts_of
+                self.settings, self.operation_settings, replica, self.clock, self.audit, self.execute, self.facts_of,
+                self.owner_secret,
             )
-        )
+        )  # fmt: skip
         self.multiregion = multiregion.Multiregion(
             self.operation_settings.region,
             multiregion.Owner(self.clock, replica, self.rpc, self.run_data, self.regions, self.context, self.execute),

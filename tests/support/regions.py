@@ -48,9 +48,10 @@ class World:
         nodes: int = 0,
         region: str = "",
         options: Mapping[str, str] = MappingProxyType({}),
+        owner_secret: str = "",
     ) -> LocalCluster:
         """Start a cluster that has joined no region. `region` defaults to `name`."""
-        cluster = self.clusters[name] = LocalCluster(self._directory / name)
+        cluster = self.clusters[name] = LocalCluster(self._directory / name, owner_secret=owner_secret)
         self._regions[name], self.options[name] = region or name, dict(options)
         voters = tuple(range(1, servers + 1))
         for server_id in voters:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import AbstractContextManager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Protocol
 
 from orch.common.clock import Clock
@@ -37,6 +37,7 @@ class Owner:
     audit: AuditLog | None
     execute: Execute
     facts_of: Callable[[int], Awaitable[ServerFacts]]
+    owner_secret: str = field(default="", repr=False)
 
     def state(self) -> Snapshot:
         """The local state; valid until the next await."""
