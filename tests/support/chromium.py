@@ -248,7 +248,8 @@ def _without_netlink(directory: Path) -> dict[str, str]:
         return {}
     directory.mkdir(exist_ok=True)
     library = directory / "no_netlink.so"
-    subprocess.run([compiler, "-shared", "-fPIC", "-o", library, Path(__file__).with_name("no_netlink.c")], check=True)
+    source = Path(__file__).with_name("no_netlink.c")
+    subprocess.run([compiler, "-std=gnu23", "-shared", "-fPIC", "-o", library, source], check=True)
     return {"LD_PRELOAD": str(library)}
 
 

@@ -26,7 +26,7 @@ class FakeNvml:
         if compiler is None:
             pytest.skip("a C compiler is needed to build the fake NVML")
         source = Path(__file__).with_name("fake_nvml.c")
-        options = ["-shared", "-fPIC", "-w", f"-Wl,-soname,{LIBRARY}"]
+        options = ["-std=gnu23", "-shared", "-fPIC", "-w", f"-Wl,-soname,{LIBRARY}"]
         subprocess.run([compiler, *options, "-o", self.directory / LIBRARY, source], check=True)
         return {**self.environment, "LD_LIBRARY_PATH": str(self.directory)}
 

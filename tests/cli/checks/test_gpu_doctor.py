@@ -28,7 +28,15 @@ async def test_the_check_reports_whether_cuda_works(tmp_path: Path, monkeypatch:
         assert missing.passed is False
         assert "CUDA fails with driver raw_exec on node n1: the task cannot load the NVIDIA" in missing.text
         assert [result.passed for result in others] == [None] * 3
-        build = ["cc", "-shared", "-fPIC", "-o", tmp_path / "libcuda.so.1", Path(__file__).with_name("fake_cuda.c")]
+        build = [
+            "cc",
+            "-std=gnu23",
+            "-shared",
+            "-fPIC",
+            "-o",
+            tmp_path / "libcuda.so.1",
+            Path(__file__).with_name("fake_cuda.c"),
+        ]
         await asyncio.to_thread(subprocess.run, build, check=True)
         works, *_ = await asyncio.to_thread(list[Result], check_gpus(client))
         assert works == Result(True, "CUDA works with driver raw_exec on node n1")
