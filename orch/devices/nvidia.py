@@ -10,7 +10,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final, TypeVar, final
+from typing import Any, Final, final
 
 import pynvml
 from msgspec.structs import replace
@@ -23,7 +23,6 @@ from orch.model.errors import DriverError
 from orch.model.nodes.node import STATE_UNKNOWN, UNIDENTIFIED, DeviceAttribute, DeviceGroup, DeviceInstance
 
 log: Final = logging.getLogger("orch.devices")
-T = TypeVar("T")
 
 LOCK_TIMEOUT: Final = 10.0
 """Seconds to wait for another thread's NVML call, which can hang on a failing GPU."""
@@ -145,7 +144,7 @@ class NvidiaDevice:
         """GPU memory in MiB, by device ID and host PID. Raises: DriverError."""
         return self._query(lambda handle: dict(sorted(nvml.process_memory(handle))))
 
-    def _query(self, query: Callable[[Any], T]) -> dict[str, T]:
+    def _query[T](self, query: Callable[[Any], T]) -> dict[str, T]:
         """The query's result for each device that responds."""
         if not self._cards:
             self.fingerprint()

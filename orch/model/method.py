@@ -20,7 +20,6 @@ if TYPE_CHECKING:
 
 Q = TypeVar("Q")
 R = TypeVar("R")
-N = TypeVar("N")
 
 Packed = NewType("Packed", bytes)
 """A response that is encoded already, and travels unchanged."""
@@ -68,7 +67,7 @@ class Method[Q, R]:
         """Pair the message with the function or coroutine function that serves the message."""
         return Binding(self, handler)
 
-    def narrowed(self, response: TypeForm[N]) -> Method[Q, N]:
+    def narrowed[N](self, response: TypeForm[N]) -> Method[Q, N]:
         """The same message, for a caller whose request selects one of several response types."""
         return Method(
             self.name, self.request, response, self.for_leader, self.is_secret, self.omits_none, self.is_bulk, self.work

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, TypeVar, final
-
-T = TypeVar("T")
+from typing import Any, final
 
 
 @final
@@ -17,7 +15,7 @@ class ApiState:
     def __contains__(self, kind: type) -> bool:
         return kind in self._instances
 
-    def of(self, kind: type[T]) -> T:
+    def of[T](self, kind: type[T]) -> T:
         """The server's instance, which the first call makes."""
         if kind not in self._instances:
             self._instances[kind] = kind()

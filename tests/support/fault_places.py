@@ -4,17 +4,15 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import pytest
-
-Test = TypeVar("Test")
 
 COVERED: Final[set[str]] = set()
 """The labels of `orch.leader.faults` and `orch.node.faults` that the imported tests raise."""
 
 
-def covers(*labels: str) -> Callable[[Test], Test]:
+def covers[Test](*labels: str) -> Callable[[Test], Test]:
     """Declare the duties or loops whose fault count a test sees rise."""
     COVERED.update(labels)
     return lambda test: test

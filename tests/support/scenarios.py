@@ -32,14 +32,13 @@ from concurrent import futures
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
 from tests.support import wait
 from tests.support.cluster import local_cluster
 
-T = TypeVar("T")
 Json = Any
 Scenario = Callable[["Run"], None]
 
@@ -163,7 +162,7 @@ class Run:
 
     # --- observations --------------------------------------------------------------------------------------
 
-    def until(self, condition: Callable[[], T | None], what: str = "the condition") -> T:
+    def until[T](self, condition: Callable[[], T | None], what: str = "the condition") -> T:
         """Poll until `condition` returns a true value. A failure shows the task events."""
         deadline = time.monotonic() + TIMEOUT
         while not (value := condition()):

@@ -8,12 +8,10 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from orch.core.state.snapshot import Snapshot
 from tests.support.cluster import LocalCluster, local_cluster
-
-T = TypeVar("T")
 
 
 class ThreadedCluster(NamedTuple):
@@ -23,7 +21,7 @@ class ThreadedCluster(NamedTuple):
     parts: LocalCluster
     loop: asyncio.AbstractEventLoop
 
-    def read(self, look: Callable[[Snapshot], T]) -> T:
+    def read[T](self, look: Callable[[Snapshot], T]) -> T:
         """Read the leader's state between two writes."""
 
         async def read() -> T:

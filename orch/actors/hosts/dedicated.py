@@ -10,7 +10,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable, Iterator, Mapping
 from math import inf
-from typing import Any, Final, TypeVar, final
+from typing import Any, Final, final
 
 from orch.actors import supervisor
 from orch.actors.hosts.running import describe
@@ -22,8 +22,6 @@ from orch.model.errors import DriverError, Timeout
 from orch.model.jobs.job import Task
 from orch.model.options.node import RAY_IDLE_TIMEOUT, RAY_LEDGER
 from orch.model.record import Record
-
-T = TypeVar("T")
 
 LABEL: Final = "orch/dedicated"
 VARIABLE: Final = "ORCH_DEDICATED"
@@ -104,7 +102,7 @@ class Board:
         """Store what `started` returns."""
         self._put(f"started/{host}".encode(), started)
 
-    def _get(self, key: bytes, kind: type[T]) -> T | None:
+    def _get[T](self, key: bytes, kind: type[T]) -> T | None:
         value = self._client.internal_kv_get(key, _NAMESPACE, ray_internals.GCS_SECONDS)
         return unpack(value, kind) if value else None
 

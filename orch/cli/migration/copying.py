@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from orch.cli.failure import has_responded
 from orch.cli.migration.assessment import portable
@@ -18,7 +18,6 @@ from orch.sdk.client.sync_client import Client
 if TYPE_CHECKING:
     from orch.cli.migration.source import SourceJob
 
-T = TypeVar("T")
 
 CREATED: Final = "created"
 UPDATED: Final = "updated"
@@ -113,7 +112,7 @@ class Target:
                 reason = "ACLs are disabled in orch; enable them with `orch up -acl`"
             return Outcome(kind, name_of(one), FAILED, reason)
 
-    def _get(self, request: Request[T]) -> T | None:
+    def _get[T](self, request: Request[T]) -> T | None:
         try:
             return request.send(self.client)
         except NotFound:

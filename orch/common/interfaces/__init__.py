@@ -6,7 +6,7 @@ import socket
 from asyncio import StreamReader, StreamWriter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
-from typing import Any, NamedTuple, Protocol, TypeVar
+from typing import Any, NamedTuple, Protocol
 
 from orch.common.interfaces.drivers import (
     Device,
@@ -71,8 +71,6 @@ __all__ = [
     "Write",
 ]
 
-T = TypeVar("T")
-
 
 class Host(NamedTuple):
     """A host's fingerprint: attributes under Nomad's names, and its schedulable resources."""
@@ -107,7 +105,7 @@ class NodeStore(Protocol):
     def put_later(self, *writes: Write) -> Future[None]:
         """Write these rows asynchronously, in order; the future completes when they are on disk."""
 
-    def read(self, kind: str, record: type[T]) -> dict[str, T]:
+    def read[T](self, kind: str, record: type[T]) -> dict[str, T]:
         """All readable rows of a kind."""
 
     def close(self) -> None:

@@ -9,13 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from itertools import count
-from typing import TypeVar, final
+from typing import final
 
 from msgspec.structs import replace
 
 from orch.common.protocols.messages import NodeResponse, RegisterNode, ReportAllocs, Stamp
-
-W = TypeVar("W", RegisterNode, ReportAllocs)
 
 
 @final
@@ -31,7 +29,9 @@ class OrderedWrites:
         """A poll's response has named the leader's epoch, which saves the next write a rejection."""
         self._leader = leader or self._leader
 
-    async def send(self, request: W, call: Callable[[W], Awaitable[NodeResponse]]) -> int:
+    async def send[W: (RegisterNode, ReportAllocs)](
+        self, request: W, call: Callable[[W], Awaitable[NodeResponse]]
+    ) -> int:
         """Make the call with a stamped request, and return the write's index. Raises: the call's error."""
         while True:
             stamp = Stamp(leader=self._leader, number=next(self._numbers), concurrent=frozenset(self._open))

@@ -9,7 +9,7 @@ import logging
 import time
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
-from typing import Final, Protocol, Self, TypeVar, final
+from typing import Final, Protocol, Self, final
 
 from orch.common.run_data.bucket import Bucket, is_throttling
 from orch.common.run_data.wire import Address, Header, Link, Unreachable
@@ -23,8 +23,6 @@ from orch.model.run_data.stored import DataRecord, JobKey
 
 log: Final = logging.getLogger("orch.rundata")
 
-T = TypeVar("T")
-
 
 class Control(Protocol):
     """Sends a control message to any server, and blocks until the response."""
@@ -35,7 +33,7 @@ class Control(Protocol):
 class Retry(Protocol):
     """Runs one step of a transfer, and may repeat the step after a SystemFailure."""
 
-    def __call__(self, step: Callable[[], T], /) -> T: ...
+    def __call__[T](self, step: Callable[[], T], /) -> T: ...
 
 
 def _once[T](step: Callable[[], T]) -> T:

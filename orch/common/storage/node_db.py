@@ -17,7 +17,7 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import suppress
 from pathlib import Path
-from typing import Final, TypeVar, final
+from typing import Final, final
 
 import msgspec
 
@@ -27,7 +27,6 @@ from orch.model.errors import StorageError
 
 log: Final = logging.getLogger("orch.storage")
 
-T = TypeVar("T")
 
 FORMAT_VERSION: Final = 1
 LOCK_SECONDS: Final = 5.0
@@ -80,7 +79,7 @@ class NodeDatabase:
         self._waiting.put((writes, done))
         return done
 
-    def read(self, kind: str, record: type[T]) -> dict[str, T]:
+    def read[T](self, kind: str, record: type[T]) -> dict[str, T]:
         """All readable rows of a kind; the others are quarantined."""
         with self._lock:
             rows = self._connection.execute("SELECT key, value FROM records WHERE kind = ?", (kind,)).fetchall()

@@ -101,8 +101,6 @@ class JobOperation(Operation[R], kw_only=True):
         return Subject(f"job {self.namespace} {self.job_id}" if self.job_id else "")
 
 
-K = TypeVar("K", bound=type[Operation[Any]])
-
 _OPERATIONS: Final[dict[str, type[Operation[Any]]]] = {}
 _MODULES: Final = (
     "jobs", "versions", "children", "scaling", "deployments", "evals", "nodes", "namespaces", "system", "variables",
@@ -111,7 +109,7 @@ _MODULES: Final = (
 """Modules of this package that hold operations."""
 
 
-def operation(name: str, *, lock: str = "") -> Callable[[K], K]:
+def operation[K: type[Operation[Any]]](name: str, *, lock: str = "") -> Callable[[K], K]:
     """Register an operation. Rare operations whose checks and responses depend on the state share a `lock`."""
 
     def register(into: K) -> K:

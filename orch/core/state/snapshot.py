@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
-from typing import Any, Final, NoReturn, TypeVar, cast
+from typing import Any, Final, NoReturn, cast
 
 from msgspec.structs import replace
 
@@ -40,8 +40,6 @@ from orch.model.tenants.security import (
 from orch.model.tenants.usage import DailyUsage, NamespaceUsage
 from orch.model.values import HOUR
 from orch.model.volumes.volume import CSIPlugin, CSIVolume, HostVolume, HostVolumeClaim
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 
 class _Outdated:
@@ -509,7 +507,7 @@ class Snapshot:
         """What `rule` replaces."""
         return self._tables.old_rules
 
-    def rule(self, function: F) -> F:
+    def rule[F: Callable[..., Any]](self, function: F) -> F:
         """The function, or its old form while the log of an old feature level is replayed."""
         return cast("F", self._tables.old_rules.get(function, function))
 

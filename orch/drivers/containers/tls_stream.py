@@ -7,11 +7,10 @@ import ssl
 import threading
 from collections.abc import Callable
 from functools import partial
-from typing import Final, TypeVar, final
+from typing import Final, final
 
 from orch.task.readiness import is_ready
 
-T = TypeVar("T")
 POLL_INTERVAL: Final = 0.2
 """Seconds after which a blocked call tries again: the other thread may have consumed what it waits for."""
 
@@ -41,7 +40,7 @@ class TlsStream:
         with self._lock:
             self._connection.close()
 
-    def _call(self, operation: Callable[[], T]) -> T:
+    def _call[T](self, operation: Callable[[], T]) -> T:
         """Raises: ConnectionError once the connection is broken or closed."""
         while True:
             try:

@@ -4,12 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import lru_cache, wraps
-from typing import Any, TypeVar, cast
-
-Parser = TypeVar("Parser", bound=Callable[..., Any])
+from typing import Any, cast
 
 
-def cache_short(entries: int, *, max_length: int = 256) -> Callable[[Parser], Parser]:
+def cache_short[Parser: Callable[..., Any]](entries: int, *, max_length: int = 256) -> Callable[[Parser], Parser]:
     """Like `lru_cache` for a function of a string and keyword options; a longer string is parsed at every call."""
 
     def decorate(parse: Parser) -> Parser:

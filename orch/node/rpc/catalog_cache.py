@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, Final, TypeVar, final
+from typing import Any, Final, final
 
 from msgspec.structs import replace
 
@@ -29,7 +29,6 @@ from orch.common.tasks import drop_tasks, end_tasks
 from orch.common.workers import fault
 from orch.model.errors import OrchError
 
-T = TypeVar("T")
 Read = FindServices | ReadVariables
 
 UNUSED_SECONDS: Final = 20.0
@@ -68,7 +67,7 @@ class CatalogCache:
         await end_tasks([self._task] if self._task else [])
         self._entries.clear()
 
-    def read(self, request: Read, fetch: Callable[[], T], metadata: Callable[[], object] | None = None) -> T:
+    def read[T](self, request: Read, fetch: Callable[[], T], metadata: Callable[[], object] | None = None) -> T:
         """The current result of `fetch`. A variable's items have no version, so their read also needs `metadata`.
 
         Raises: the errors of `fetch`, which are never cached.

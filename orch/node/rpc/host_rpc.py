@@ -35,7 +35,6 @@ from orch.node.watchers import giving_way
 from orch.node.watchers.quiet_watch import end_stalled
 
 Q = TypeVar("Q", bound=Mapping[str, object])
-A = TypeVar("A", bound=to_node.OfAlloc)
 
 WORKERS: Final = 16
 LONGEST_WAIT: Final = 30.0
@@ -150,7 +149,9 @@ class HostRPC:
 
         return method.bind(serve)
 
-    def _streaming(self, method: Method[A, str], source: Callable[[NodeRuntime, A], Flow]) -> Binding:
+    def _streaming[A: to_node.OfAlloc](
+        self, method: Method[A, str], source: Callable[[NodeRuntime, A], Flow]
+    ) -> Binding:
         return method.bind(lambda request: self._open(request, lambda: source(self._runtime, request)))
 
     def _namespace_of(self, request: Mapping[str, Any]) -> str:

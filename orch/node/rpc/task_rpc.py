@@ -6,7 +6,7 @@ import asyncio
 import socket
 from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from msgspec.structs import replace
 
@@ -33,8 +33,6 @@ from orch.model.tenants.security import StoredVariable
 from orch.model.tenants.shares import OverShare, Owner
 from orch.model.volumes.csi import VolumeGrant
 from orch.node.rpc.catalog_cache import CatalogCache
-
-T = TypeVar("T")
 
 TRY_SECONDS: Final = 20.0
 BLOB_SECONDS: Final = 80.0
@@ -181,5 +179,5 @@ class ServersForTasks:
 
         self._run(self._writes.send(replace(self._proof, **parts), call))
 
-    def _run(self, work: Coroutine[Any, Any, T]) -> T:
+    def _run[T](self, work: Coroutine[Any, Any, T]) -> T:
         return asyncio.run_coroutine_threadsafe(work, self._loop).result()

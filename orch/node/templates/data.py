@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from functools import partial
-from typing import Any, Final, NoReturn, TypeVar, final
+from typing import Any, Final, NoReturn, final
 
 from msgspec.structs import replace
 
@@ -41,8 +41,6 @@ FOREIGN: Final = {
 _SERVICE: Final = re.compile(r"(?:([\w=:.-]+)\.)?([\w-]+)(?:@([\w.-]+))?", re.ASCII)
 _VARIABLE: Final = re.compile(r"/?([^@]*)(?:@([\w-]+|\*))?(?:\.([\w-]+))?", re.ASCII)
 _PUBLIC_NAME: Final = re.compile(r"(?:node|attr|meta)\.|NOMAD_(?!TOKEN|META)")
-
-T = TypeVar("T")
 
 
 @final
@@ -106,7 +104,7 @@ class TemplateData:
         """
         return error.redacted if self._has_read_secrets else str(error)
 
-    def read(self, key: str, fetch: Callable[[], T], essence: Callable[[T], Any] = lambda value: value) -> T:
+    def read[T](self, key: str, fetch: Callable[[], T], essence: Callable[[T], Any] = lambda value: value) -> T:
         """Read a dependency."""
         return self._dependencies.read(key, fetch, essence)
 

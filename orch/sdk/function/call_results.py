@@ -21,7 +21,6 @@ if TYPE_CHECKING:
     R = typing_extensions.TypeVar("R", default=Any)  # so that a plain `JobHandle` is a complete annotation
 else:
     R = TypeVar("R")
-T = TypeVar("T")
 
 
 class CallResults[R](ABC):
@@ -53,7 +52,7 @@ class CallResults[R](ABC):
         """As `result`."""
         return await self._awaited(lambda: self.result(timeout, progress=progress), "result()")
 
-    async def _awaited(self, wait: Callable[[], T], method: str) -> T:
+    async def _awaited[T](self, wait: Callable[[], T], method: str) -> T:
         """An interrupt reaches a coroutine as a cancellation, which carries no message to the user."""
         import asyncio  # slow, and a blocking program does without
 

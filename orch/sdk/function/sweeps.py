@@ -6,7 +6,7 @@ import functools
 import math
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import Any, Final, NamedTuple, Protocol, TypeVar
+from typing import Any, Final, NamedTuple, Protocol
 
 from orch.model import responses
 from orch.model.errors import BadRequest, SystemFailure, Timeout
@@ -20,8 +20,6 @@ from orch.sdk.jobs.progress import Progress, failure_of
 from orch.sdk.launch.retries import patiently
 from orch.sdk.launch.settings.array_items import check_max_parallel
 from orch.sdk.progress_bar import ProgressBar
-
-T = TypeVar("T")
 
 POLL_SECONDS: Final = 1.0
 """How long to wait for outcomes before the job is read again."""
@@ -80,7 +78,7 @@ class Sweep:
         self._seen: set[int] = set()
         self._provisional: list[Outcome] = []
 
-    def _patiently(self, request: Callable[[], T]) -> T:
+    def _patiently[T](self, request: Callable[[], T]) -> T:
         try:
             return patiently(request, self._begun + self._timeout)
         except SystemFailure as error:

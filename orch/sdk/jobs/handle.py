@@ -11,7 +11,7 @@ from contextlib import AbstractContextManager, aclosing, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, NoReturn, Self, TypedDict, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NoReturn, Self, TypedDict
 
 from orch.model import responses
 from orch.model.errors import BadRequest, NotFound, OrchError, SystemFailure, Timeout, Unavailable
@@ -39,7 +39,6 @@ if TYPE_CHECKING:
 
 log: Final = logging.getLogger("orch.sdk")
 
-T = TypeVar("T")
 
 POLL_SECONDS: Final = 1.0
 """Longest wait for a change of the allocations; evaluations and deployments are read again after it."""
@@ -133,7 +132,7 @@ class JobHandle(CallResults[R]):
     def _get(self) -> responses.Job:
         return self._read(api.get_job)
 
-    def _read(self, request: Callable[..., Request[T]]) -> T:
+    def _read[T](self, request: Callable[..., Request[T]]) -> T:
         """Read a route of the job, from the job's final record if the job was garbage-collected."""
         self._locate()
         return request(self.id, namespace=self.namespace or None, history=True).send(self.client)

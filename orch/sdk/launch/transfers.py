@@ -8,7 +8,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from typing import Final, Self, TypeVar, final
+from typing import Final, Self, final
 
 from orch.common.run_data.remote import Remote
 from orch.model.errors import Unavailable
@@ -18,8 +18,6 @@ from orch.sdk.client.sync_client import Client
 from orch.sdk.launch import threads
 from orch.sdk.launch.retries import patiently
 from orch.sdk.progress_bar import BYTES, ProgressBar
-
-T = TypeVar("T")
 
 OUTAGE_SECONDS: Final = 120.0
 QUIET_SECONDS = 2.0
@@ -35,7 +33,7 @@ PARTIAL: Final = ".orch-partial-"
 
 
 @contextmanager
-def open_store(client: Client, job: JobKey, outage_seconds: float, *, space: str = "") -> Iterator[Remote]:
+def open_store[T](client: Client, job: JobKey, outage_seconds: float, *, space: str = "") -> Iterator[Remote]:
     """The store. Each step of a transfer is retried through an outage of at most this length."""
     closed = threading.Event()
     check_cancelled = threads.checker()

@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from threading import Event
-from typing import Final, TypeVar
+from typing import Final
 
 from orch.model.errors import NotFound, OrchError, SystemFailure
 from orch.model.run_data.names import LOST_OUTPUT_KEY
@@ -17,8 +17,6 @@ from orch.sdk.jobs.handle import JobHandle
 from orch.sdk.jobs.log_position import LogPosition
 from orch.sdk.jobs.logs import Source, follow_logs
 from orch.sdk.launch.retries import NO_DEADLINE, PAUSE_SECONDS, patiently
-
-T = TypeVar("T")
 
 START_WAIT: Final = "200ms"
 
@@ -82,7 +80,7 @@ class AttachedOutput:
             if size := (event["Details"] or {}).get(LOST_OUTPUT_KEY):
                 self.on_gap(f"the node could not write {size} bytes of the task's output to its disk")
 
-    def _retry(self, request: Callable[[], T]) -> T:
+    def _retry[T](self, request: Callable[[], T]) -> T:
         return patiently(request, NO_DEADLINE, over=self.over, on_pause=self.on_pause)
 
     def _pause(self, error: OrchError) -> None:

@@ -6,13 +6,11 @@ import asyncio
 import logging
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import Final, TypeVar, final
+from typing import Final, final
 
 from orch.common.storage.wal import WriteAheadLog
 from orch.core.raft.disk_speed import SyncTimes
 from orch.model.errors import DiskFull
-
-T = TypeVar("T")
 
 log: Final = logging.getLogger("orch.replica")
 
@@ -36,7 +34,7 @@ class LogDisk:
         self.waits_for_space = False
         self._full = f"the disk of server {server} is full: free some space to resume writes"
 
-    async def run(self, work: Callable[[], T]) -> T:
+    async def run[T](self, work: Callable[[], T]) -> T:
         """Run disk work on its single thread: in order, and never on the event loop."""
         return await asyncio.get_running_loop().run_in_executor(self.thread, work)
 

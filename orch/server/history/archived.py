@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from functools import partial
-from typing import Final, TypeVar, final
+from typing import Final, final
 
 from orch.common.protocols import to_node
 from orch.common.storage.archive import Archive
@@ -24,8 +24,6 @@ from orch.model.jobs.job_history import DIRECTORY, HistoryKey, JobHistory, LogTa
 from orch.model.record import Record
 from orch.model.run_data.stored import DIGEST_BYTES, Content, DataRecord, split_digests
 from orch.server.history.pieces import OpenLog, Pieces
-
-T = TypeVar("T")
 
 TRANSFERS: Final = 2
 """Chunks in flight for one job."""
@@ -132,7 +130,7 @@ class ArchivedJob:
         data = pack(listing)
         await self._archive.put(path, chunks.digest_of(data) + data)
 
-    async def _listing(self, path: str, kind: type[T]) -> T | None:
+    async def _listing[T](self, path: str, kind: type[T]) -> T | None:
         if (data := await self._archive.get(path)) is None:
             return None
         if chunks.digest_of(data[DIGEST_BYTES:]) != data[:DIGEST_BYTES]:

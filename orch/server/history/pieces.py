@@ -8,7 +8,7 @@ import time
 import zlib
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
-from typing import Final, TypeVar, final
+from typing import Final, final
 
 from cachetools import FIFOCache
 
@@ -34,7 +34,6 @@ from orch.model.options.server import (
 from orch.server.history.archive_owner import ArchiveOwner
 from orch.server.history.backend import Backend
 
-T = TypeVar("T")
 OpenLog = tuple[int, Callable[[int], AsyncIterator[memoryview]]]
 """The size of a whole log, and a function that reads from an offset."""
 
@@ -163,7 +162,7 @@ class Pieces:
                 with suppress(OrchError):
                     await self.backend.rpc.call_node(node_id, to_node.CLOSE_STREAM, to_node.OfStream(flow=flow))
 
-    async def read(self, row: JobHistory, piece: HistoryPiece, kind: type[T]) -> T | None:
+    async def read[T](self, row: JobHistory, piece: HistoryPiece, kind: type[T]) -> T | None:
         """The content of a piece; None if it was evicted. Raises: DataLost, SystemFailure."""
         if (data := self._cache.get(piece.name)) is None:
             if (packed := await self._any_copy(row, piece)) is None:

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Final, Protocol, TypeVar, final
+from typing import Any, Final, Protocol, final
 
 from msgspec.structs import replace
 
@@ -36,8 +36,6 @@ from orch.server.regions import uploads
 from orch.server.regions.interface import Execute
 from orch.server.rpc.router import Router
 from orch.server.run_data.store import RunDataStore
-
-T = TypeVar("T")
 
 log: Final = logging.getLogger("orch.multiregion")
 
@@ -157,7 +155,7 @@ class Multiregion:
 
     # --- making calls ------------------------------------------------------------------------------------------------
 
-    async def converse(self, conversation: Conversation[T], name_of: Callable[[str], str] = lambda _: "") -> T:
+    async def converse[T](self, conversation: Conversation[T], name_of: Callable[[str], str] = lambda _: "") -> T:
         """Run a conversation to its end. `name_of` gives the idempotency key of an operation in this region."""
         try:
             call = next(conversation)

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from operator import attrgetter
-from typing import Final, TypeVar, final
+from typing import Final, final
 
 from msgspec.structs import replace
 
@@ -55,8 +55,6 @@ from orch.server.run_data.host import Host, Workers, new_incarnation
 from orch.server.run_data.index_repair import IndexRepair
 from orch.server.run_data.ownership import Ownership
 from orch.server.run_data.unfinished import Unfinished
-
-T = TypeVar("T")
 
 MAX_WARNING_LENGTH: Final = 2000
 KEPT_BYTES: Final = 1 << 30
@@ -261,7 +259,7 @@ class Commits:
         if is_exit and request.alloc_id and self._host.has_restore_after(arrival_index):
             raise Unavailable("a snapshot restore has interrupted the commit of this rank's last files")
 
-    async def _sized(self, record: DataRecord, work: Callable[[DataRecord], T]) -> T:
+    async def _sized[T](self, record: DataRecord, work: Callable[[DataRecord], T]) -> T:
         """Work on a large record leaves the event loop."""
         is_large = len(record.needs) + len(record.content.chunks) > MAX_BATCH * DIGEST_BYTES
         return await self._workers.on_thread(work, record) if is_large else work(record)

@@ -8,7 +8,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, Final, TypeVar, final
+from typing import Any, Final, final
 
 from orch.common.run_data.bucket import Bucket, is_cloud, read_key
 from orch.common.run_data.disk import ChunkDirectory, Objects
@@ -38,7 +38,6 @@ from orch.server.run_data.suspects import Suspects
 
 log: Final = logging.getLogger("orch.rundata")
 
-T = TypeVar("T")
 
 TRANSFERS: Final = 5
 """Chunks in flight to one server. A server that is slow or down therefore holds few threads and little memory."""
@@ -329,7 +328,7 @@ class Copies:
             self._bucket = Bucket(settings)
         return self._bucket
 
-    async def in_bucket(self, work: Callable[[Bucket], T]) -> T:
+    async def in_bucket[T](self, work: Callable[[Bucket], T]) -> T:
         async with self._bucket_requests:
             return await self._workers.on_thread(lambda: work(self.bucket()))
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from typing import Final, TypeVar, final
+from typing import Final, final
 
 from orch.core.raft.membership import members
 from orch.core.run_data import protocol, rules
@@ -25,8 +25,6 @@ from orch.model.run_data.segments import STRIDE
 from orch.model.run_data.stored import Chunk
 from orch.server.run_data.copies import Copies
 from orch.server.run_data.host import SURVEY_SECONDS, Host, Workers
-
-T = TypeVar("T")
 
 FETCH_SECONDS: Final = 2.0
 """How long a check waits for missing copies. The copying continues afterwards."""
@@ -56,7 +54,7 @@ class Durability:
     def _groups(self) -> tuple[Voters, ...]:
         return tuple(self._host.conf().voters), *self.next_groups[:1]
 
-    async def checked(self, check: Callable[[Sequence[Voters]], Awaitable[T]]) -> T:
+    async def checked[T](self, check: Callable[[Sequence[Voters]], Awaitable[T]]) -> T:
         """Repeat a check until the leadership and the voters have held still. Propose at once afterwards."""
         while True:
             term = self.term()

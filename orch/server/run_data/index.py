@@ -6,7 +6,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from pathlib import Path
-from typing import Final, TypeVar, final
+from typing import Final, final
 
 from orch.common.run_data.index_file import Damaged, IndexFile
 from orch.core.run_data import chunks, index_objects
@@ -20,7 +20,6 @@ from orch.server.run_data.host import Host, Workers
 
 log: Final = logging.getLogger("orch.rundata")
 
-T = TypeVar("T")
 
 Found = dict[bytes, list[Chunk]]
 """By digest. Only after a restore can a digest have several chunks, which are twins."""
@@ -214,7 +213,7 @@ class ChunkIndex:
         for batch in batches(sorted(self._file.ids.difference(stored.segments(self._host.state()))), 16):
             await self._in_file(self._file.remove, batch)
 
-    async def _in_file(self, work: Callable[..., T], *arguments: object) -> T:
+    async def _in_file[T](self, work: Callable[..., T], *arguments: object) -> T:
         async with self._turn:  # so that waiting requests hold no threads
             try:
                 return await self._workers.on_thread(work, *arguments)

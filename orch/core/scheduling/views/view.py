@@ -14,7 +14,7 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from itertools import chain
 from operator import attrgetter
-from typing import Any, Final, NamedTuple, TypeVar, final
+from typing import Any, Final, NamedTuple, final
 
 import numpy as np
 from numpy.typing import NDArray
@@ -47,7 +47,6 @@ MAX_STANDING: Final = 64
 MAX_USES: Final = 16384
 UNKNOWN_PRIORITY: Final = 1 << 20
 """Allocations of unknown jobs are never preempted."""
-T = TypeVar("T")
 NO_ALLOCS: Final[dict[str, Allocation]] = {}
 
 
@@ -200,7 +199,7 @@ class ClusterView:
         memo = self.ask_kinds(("target", target), lambda node: resolve(target, node))
         return memo.codes[self.kind_of[: self.size]], memo.values
 
-    def while_nodes_stay(self, key: Hashable, work_out: Callable[[], T]) -> T:
+    def while_nodes_stay[T](self, key: Hashable, work_out: Callable[[], T]) -> T:
         """A read-only value that depends only on the nodes, cached until a node changes."""
         known = self._while_nodes_stay
         if key not in known:

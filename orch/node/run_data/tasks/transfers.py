@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Collection, Iterable
 from contextlib import AbstractContextManager, closing, nullcontext, suppress
 from pathlib import Path
-from typing import Final, Self, TypeVar, final
+from typing import Final, Self, final
 
 from orch.common.platform.jitter import JITTER
 from orch.common.run_data.remote import Remote
@@ -23,8 +23,6 @@ from orch.node.run_data.tasks.declared import state_file
 from orch.node.run_data.tasks.shared_tree import SharedTree
 from orch.node.state.context import TaskContext
 from orch.node.supervisor.rotate import RotatingFile
-
-T = TypeVar("T")
 
 PROGRESS_SECONDS: Final = 10.0
 """The time until a transfer first shows its progress. Each further line takes twice as long."""
@@ -174,7 +172,7 @@ class Transfer:
             raise AgentClosing
         self._check()
 
-    def _retry(self, step: Callable[[], T]) -> T:
+    def _retry[T](self, step: Callable[[], T]) -> T:
         began = time.monotonic()
         while True:
             self._raise_if_cancelled()

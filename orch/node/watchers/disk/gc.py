@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import CancelledError, Executor
 from itertools import islice
 from pathlib import Path
-from typing import Final, NamedTuple, TypeVar, final
+from typing import Final, NamedTuple, final
 
 from orch.common.limits.prepare_lock import hold_prepare_lock
 from orch.common.platform import disk
@@ -36,7 +36,6 @@ from orch.node.watchers.disk.scratch import has_unstored_files
 
 log: Final = logging.getLogger("orch.runtime")
 
-T = TypeVar("T")
 
 PERIOD: Final = 2 * SECOND
 TIMER: Final = "host/collect"
@@ -236,7 +235,7 @@ class Collector:
         with containing("worker", f"the removal of allocation {runner.alloc.id}"):
             self._forget(runner)
 
-    def _in_pool(self, work: Callable[[AllocRunner], T], runners: list[AllocRunner]) -> list[T]:
+    def _in_pool[T](self, work: Callable[[AllocRunner], T], runners: list[AllocRunner]) -> list[T]:
         try:
             return list(self._pool.map(work, runners))
         except CancelledError, RuntimeError:  # the agent is shutting down

@@ -20,7 +20,7 @@ from collections.abc import Callable, Coroutine, Hashable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import cached_property, partial
-from typing import Any, Final, TypeVar, final
+from typing import Any, Final, final
 from weakref import WeakValueDictionary
 
 from cachetools import FIFOCache
@@ -39,8 +39,6 @@ from orch.model.tenants.shares import (
     why,
 )
 from orch.model.work import LIMITS, WorkClass
-
-T = TypeVar("T")
 
 TURN_SECONDS: Final = 0.01
 """CPU time after which a caller's requests let the loop serve other callers."""
@@ -352,7 +350,7 @@ class Visit:
         if self._counted:
             self.hold(0)
 
-    async def expensive(self, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
+    async def expensive[T](self, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
         """Run work that uses a thread. A thread cannot be cancelled, so the work counts until it has ended."""
 
         async def run() -> T:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.workloads.job_history import collected_job
@@ -22,8 +22,6 @@ from orch.server.api.runs.labels import label_of, may_read_command
 from orch.server.api.runs.times import times_of
 from orch.server.server import Server
 from orch.task.pasting import shell_command
-
-T = TypeVar("T")
 
 PART_SECONDS: Final = 10.0
 
@@ -80,7 +78,7 @@ def _times(state: Snapshot, job: Job, now: int) -> Times | None:
     return times_of(allocs, submitted, job.submit_time if job.status == DEAD else None, now)
 
 
-async def summarize(server: Server, query: Query, run: Run) -> RunSummary:
+async def summarize[T](server: Server, query: Query, run: Run) -> RunSummary:
     """For a caller who may read the job."""
     job = run.job
     notes = []
