@@ -112,6 +112,20 @@ def test_archive_entries_cannot_escape(tmp_path: Path) -> None:
     assert list(tmp_path.rglob("evil")) == []
 
 
+def test_links_that_cannot_be_resolved_are_rejected(tmp_path: Path) -> None:
+    """Where such a link leads is unknown. The kernel still follows a chain whose resolved path is too long."""
+    name, steps = "d" * 250, ["s/" * depth for depth in range(20)]
+    with tarfile.open(tmp_path / "long.tar", "w") as tar:
+        for step in steps:
+            for kind, path, target in ((tarfile.DIRTYPE, name, ""), (tarfile.SYMTYPE, "s", name)):
+                entry = tarfile.TarInfo(step + path)
+                entry.type, entry.linkname = kind, target
+                tar.addfile(entry)
+    for archive in (link_archive(tmp_path / "loop.tar", ("a", "b"), ("b", "a")), tmp_path / "long.tar"):
+        with pytest.raises(BadArchive, match="cannot be unpacked"):
+            unpack(archive, "tar", tmp_path / f"{archive.name}.out", 10**6)
+
+
 def test_setuid_bits_are_cleared_and_absolute_names_stay_inside(site: Site, tmp_path: Path) -> None:
     (site.directory / "t.tgz").write_bytes(tar_of({"/bin/tool": b"x"}, mode=0o6755))
     assert download(tmp_path / "a", f"{site.url}/t.tgz") == {"local/bin/tool": b"x"}

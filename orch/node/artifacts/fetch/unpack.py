@@ -124,13 +124,12 @@ def _check_limits(count: int, max_files: int, bytes_left: int) -> None:
 
 def _unpack_tar(tar: tarfile.TarFile, directory: Path, max_bytes: int, max_files: int) -> None:
     left, root, links = max_bytes, directory.resolve(), []
-    tar.extraction_filter = lambda member, _: member  # `_reject_escape` filters; newer Pythons require a value
     for count, member in enumerate(tar, 1):
         left -= member.size
         _check_limits(count, max_files, left)
         member.name = member.name.lstrip("/")
         _reject_escape(member, root)
-        tar.extract(member, directory, set_attrs=False)
+        tar.extract(member, directory, set_attrs=False, filter="fully_trusted")  # `_reject_escape` is the filter
         if member.isfile():
             (directory / member.name).chmod(member.mode & 0o777)
             os.utime(directory / member.name, (member.mtime, member.mtime))
@@ -141,7 +140,7 @@ def _unpack_tar(tar: tarfile.TarFile, directory: Path, max_bytes: int, max_files
 
 
 def _reject_escape(member: tarfile.TarInfo, directory: Path) -> None:
-    """Allow only files, directories and links between them. Python's own filter needs 3.11.4. Raises: TarError."""
+    """Allow only files, directories and links between them, in tar and zip archives alike. Raises: TarError, OSError."""
     path = directory / member.name
     targets = [path]
     if member.issym():
@@ -150,7 +149,9 @@ def _reject_escape(member: tarfile.TarInfo, directory: Path) -> None:
         targets.append(directory / member.linkname)
     elif not (member.isfile() or member.isdir()):
         raise tarfile.TarError(f"{member.name} is not a file, directory or link")
-    if not all(target.resolve().is_relative_to(directory) for target in targets):
+    # `Path.resolve` would pass over a loop of links, and over links below a path that is too long.
+    resolved = (Path(os.path.realpath(target, strict=os.path.ALLOW_MISSING)) for target in targets)
+    if not all(target.is_relative_to(directory) for target in resolved):
         raise tarfile.TarError(f"{member.name} escapes the archive")
 
 
