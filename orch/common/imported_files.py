@@ -120,8 +120,8 @@ class SourceRecorder:
         if cls not in finders:  # another hook has wrapped this one
             return None
         for finder in finders[finders.index(cls) + 1 :]:
-            if not hasattr(finder, "find_spec"):  # up to Python 3.11, the import system asks such a finder otherwise
-                return None
+            if not hasattr(finder, "find_spec"):  # the import system skips such a finder too
+                continue
             spec = finder.find_spec(name, path, target)
             if spec is not None:
                 return spec

@@ -10,8 +10,7 @@ from typing import Any
 async def end_tasks(tasks: Iterable[asyncio.Task[Any]]) -> None:
     """Cancel tasks, and return when all have finished.
 
-    In Python 3.11, `asyncio.wait_for` swallows a cancellation that coincides with its result, and the task keeps
-    running. Tasks that have not finished are therefore cancelled again.
+    A task may swallow a cancellation, or wait in its clean-up. Tasks that have not finished are cancelled again.
     """
     tasks = tuple(tasks)
     while pending := [task for task in tasks if not task.done()]:

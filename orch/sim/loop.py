@@ -13,15 +13,12 @@ import asyncio
 import heapq
 import sys
 from collections import deque
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from contextvars import Context, ContextVar, copy_context
 from random import Random
 from typing import Any, Final, TypeVarTuple, Unpack, final
-from unittest.mock import patch
 
 Given = TypeVarTuple("Given")
-
-_ASYNCIO_WAIT_FOR: Final = asyncio.wait_for
 
 
 @final
@@ -159,8 +156,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
             self.stop()
 
         super().call_soon(run)  # asyncio's own queue has only this callback
-        with patch.object(asyncio, "wait_for", _wait_for):
-            self.run_forever()
+        self.run_forever()
         if failures:
             raise failures.pop()
 
@@ -188,17 +184,6 @@ class VirtualLoop(asyncio.SelectorEventLoop):
                 return
         self.ran += 1
         handle.context.run(handle.function, *handle.args)
-
-
-async def _wait_for[T](awaitable: Awaitable[T], timeout: float | None) -> T:
-    """Replaces `asyncio.wait_for`, so that a seed gives the same run on every Python version.
-
-    Python 3.11 waits in a separate task, which wakes the caller some callbacks later than newer versions do.
-    """
-    if timeout is not None and timeout <= 0:  # all versions treat this case alike
-        return await _ASYNCIO_WAIT_FOR(awaitable, timeout)
-    async with asyncio.timeout(timeout):
-        return await awaitable
 
 
 def _work(result: asyncio.Future[Any], func: Callable[..., Any], args: tuple[Any, ...]) -> None:

@@ -209,7 +209,6 @@ def test_corrupt_settings_are_not_replaced_by_defaults(site: Site) -> None:
 def test_data_of_the_first_release_keeps_its_acls(site: Site) -> None:
     archive = Path(__file__).parents[1] / "compat" / "v1" / "server.tar.zst"
     with zstandard.open(archive, "rb") as stream, tarfile.open(fileobj=stream, mode="r|") as tar:
-        tar.extraction_filter = getattr(tarfile, "data_filter", None)  # Python 3.11.2 has no filters
         tar.extractall(site.root / "old")
     site.data.mkdir()
     next((site.root / "old").rglob("identity.json")).parent.rename(site.data / "server-a")

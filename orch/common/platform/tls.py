@@ -13,7 +13,7 @@ def client_context(*, ca_file: str = "", ca_path: str = "", ca_text: str = "", v
     for file in filter(Path.is_file, Path(ca_path).rglob("*")) if ca_path else ():  # OpenSSL finds only hashed names
         with suppress(OSError):  # the directory may also hold keys and other files
             context.load_verify_locations(file)
-    context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # Python 3.13 would reject CAs that other clients accept
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # the default rejects CAs that other clients accept
     if not verifies:
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE

@@ -42,7 +42,7 @@ def describe_error(text: str, error: ValueError) -> str:
         before = _BEFORE_CONSTANT.match(text)
         return f"{position(text, len(before[0].removesuffix('-')) if before else 0)}: {error}"
     message, offset = error.msg, error.pos
-    if message.startswith("Illegal trailing comma"):  # only from Python 3.13 on; all versions give one message
+    if message.startswith("Illegal trailing comma"):  # the decoder points at the comma, not at the bracket
         offset = len(text) - len(text[offset + 1 :].lstrip())
         message = "Expecting value" if text[offset] == "]" else "Expecting property name"
     problem = next((problem for start, problem in _PROBLEMS.items() if message.startswith(start)), message)

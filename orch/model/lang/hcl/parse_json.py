@@ -16,14 +16,13 @@ from orch.model.lang.hcl.numbers import parse_number
 from orch.model.lang.hcl.source import Source
 from orch.model.lang.hcl.suggest import did_you_mean
 from orch.model.lang.hcl.syntax_errors import Malformed, Problem
-from orch.model.lang.hcl.text import end_of_run
 from orch.model.lang.hcl.tree import Body, Expression, JsonObject, JsonText, Literal, Tuple
 from orch.model.lang.hcl.types import FALSE, NULL, TRUE, number
 from orch.model.lang.quoting import quoted
 
 _TOKEN = re.compile(r"[ \t\r\n]*+([-+.0-9][-+.eE0-9]*|[A-Za-z][A-Za-z_]*|[\s\S]|\Z)")
-_TEXT = re.compile(r'(?:[^"\\\x00-\x1f]++|\\.){1,1000}')
-_VALID_TEXT = re.compile(r'(?:[^"\\]++|\\["\\/bfnrt]|\\u[0-9A-Fa-f]{4}){1,1000}')
+_TEXT = re.compile(r'(?:[^"\\\x00-\x1f]++|\\.)++')
+_VALID_TEXT = re.compile(r'(?:[^"\\]++|\\["\\/bfnrt]|\\u[0-9A-Fa-f]{4})++')
 _CUT_ESCAPE = re.compile(r"(?:\\(?:u[0-9A-Fa-f]{0,3})?)?")
 _NUMBER = re.compile(r"-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][+-]?[0-9]+)?")
 _WORDS: Final = {"true": TRUE, "false": FALSE, "null": NULL}
@@ -77,7 +76,8 @@ def _tokens(source: Source) -> Iterator[Range]:
         assert match is not None, "the pattern matches anything"
         end = match.end()
         if match[1] == '"':
-            end = end_of_run(_TEXT, source.text, end)
+            if content := _TEXT.match(source.text, end):
+                end = content.end()
             end += source.text.startswith('"', end)
         yield Range(source, match.start(1), end)
     raise TooLong(end)
@@ -148,7 +148,8 @@ def _string(token: Range) -> JsonText:
     try:
         value = json.loads(token.text)
     except ValueError:
-        valid = _CUT_ESCAPE.match(token.text, end_of_run(_VALID_TEXT, token.text, 1))
+        content = _VALID_TEXT.match(token.text, 1)
+        valid = _CUT_ESCAPE.match(token.text, content.end() if content else 1)
         fault = min(token.first + (valid.end() if valid else 0) + 1, token.last)
         problem = ("Malformed JSON string", "This is not a JSON string. Check its closing quote and its backslashes.")
         raise Malformed(problem, Range(token.source, fault, fault + 1)) from None

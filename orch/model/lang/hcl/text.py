@@ -20,17 +20,6 @@ Complain = Callable[[str, int, int], None]
 """An error callback, which takes a message and the offsets of its subject within the text."""
 
 
-def end_of_run(piece: re.Pattern[str], text: str, at: int) -> int:
-    """The end of a run of such pieces.
-
-    `piece` matches a bounded number at a time: `re` keeps about a hundred bytes for each iteration of a repeated group,
-    and possessive quantifiers, which would avoid that, fail in Python 3.11.2.
-    """
-    while found := piece.match(text, at):
-        at = found.end()
-    return at
-
-
 def unescape_quoted(text: str, complain: Complain) -> str:
     """Resolve the escapes of a quoted string. An invalid escape is reported and left unchanged."""
 

@@ -14,7 +14,6 @@ from typing import Final, final
 
 from orch.model.lang.hcl.limits import MAX_TEMPLATE_NESTING, MAX_TOKENS, TooDeep, TooLong
 from orch.model.lang.hcl.source import Source
-from orch.model.lang.hcl.text import end_of_run
 
 IDENT: Final = "name"
 NUMBER: Final = "number"
@@ -54,11 +53,12 @@ _KINDS: Final = ("", IDENT, PLAIN, NEWLINE, NUMBER, COMMENT)
 _BRACES: Final = frozenset({"{", "}", "~}"})
 _BLOCK_COMMENT, _HEREDOC_MARK, _SYMBOL, _QUOTE = 6, 7, 8, 9
 
+# Without a possessive quantifier, `re` keeps about a hundred bytes for each iteration of a group.
 _QUOTED_TEXT = re.compile(
-    r"""(?:[^"\\$%\r\n\udc80-\udcff]++|\\[^\r\n\udc80-\udcff]|\$\$\{~?+|\$(?=[^{])|%%\{~?+|%(?=[^{])){1,1000}"""
+    r"""(?:[^"\\$%\r\n\udc80-\udcff]++|\\[^\r\n\udc80-\udcff]|\$\$\{~?+|\$(?=[^{])|%%\{~?+|%(?=[^{]))++"""
 )
-_HEREDOC_TEXT = re.compile(r"(?:[^$%\r\n\udc80-\udcff]++|\$\$\{~?+|\$(?=[^{])|%%\{~?+|%(?=[^{])){1,1000}")
-_BARE_TEXT = re.compile(r"(?:[^$%\udc80-\udcff]++|\$\$\{~?+|\$(?!\{)|%%\{~?+|%(?!\{)){1,1000}")
+_HEREDOC_TEXT = re.compile(r"(?:[^$%\r\n\udc80-\udcff]++|\$\$\{~?+|\$(?=[^{])|%%\{~?+|%(?=[^{]))++")
+_BARE_TEXT = re.compile(r"(?:[^$%\udc80-\udcff]++|\$\$\{~?+|\$(?!\{)|%%\{~?+|%(?!\{))++")
 _SEQUENCE = re.compile(r"[$%]\{~?")
 _NEWLINES = re.compile(r"[\r\n]+")
 
@@ -218,9 +218,9 @@ class _Scanner:
         if after is not None:
             return after
         for pattern, kind in ((_QUOTED_TEXT, QUOTED), (_NEWLINES, QUOTED_NEWLINE)):
-            if (after := end_of_run(pattern, text, at)) > at:
-                self.tokens.put(kind, at, after)
-                return after
+            if found := pattern.match(text, at):
+                self.tokens.put(kind, at, found.end())
+                return found.end()
         return self._stray(at)
 
     def _stray(self, at: int) -> int:
@@ -252,7 +252,8 @@ class _Scanner:
         if after is not None:
             return after
         text, first = self.text, at
-        at = end_of_run(_HEREDOC_TEXT, text, at)
+        if found := _HEREDOC_TEXT.match(text, at):
+            at = found.end()
         newline = 2 if text.startswith("\r\n", at) else 1 if text.startswith("\n", at) else 0
         if newline and self._line_start and text[first:at].strip() == self._heredocs[-1]:
             self.tokens.put(CLOSE_HEREDOC, first, at)
@@ -273,9 +274,9 @@ class _Scanner:
         after = self._sequence(at)
         if after is not None:
             return after
-        if (after := end_of_run(_BARE_TEXT, self.text, at)) > at:
-            self.tokens.put(LITERAL, at, after)
-            return after
+        if found := _BARE_TEXT.match(self.text, at):
+            self.tokens.put(LITERAL, at, found.end())
+            return found.end()
         return self._stray(at)
 
 

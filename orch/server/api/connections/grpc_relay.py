@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import logging
 import socket
-import sys
 from collections.abc import Callable, Coroutine
 from typing import Any, Final, final
 
@@ -76,10 +75,6 @@ class Paused(asyncio.Protocol):
         """Do not read yet."""
         assert isinstance(transport, asyncio.Transport), "the connection is a stream socket"
         transport.pause_reading()
-        if sys.version_info < (3, 11, 4) and not WINDOWS:  # such as Debian 12's, which starts to read nevertheless
-            loop = asyncio.get_running_loop()
-            loop.call_soon(transport.resume_reading)
-            loop.call_soon(transport.pause_reading)
 
 
 @final

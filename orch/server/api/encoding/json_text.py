@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-import sys
 from importlib import import_module
 from typing import Any, Final, cast
 
@@ -25,7 +24,7 @@ SAMPLE: Final = 4096
 TINY: Final = 8
 """Size up to which a value is decoded in one step, estimated from the first `SAMPLE` bytes."""
 MAX_DEPTH: Final = 10_000
-"""Go's limit. Before 3.14, Python's own recursion limit is no higher."""
+"""Go's limit. Python's decoder is limited only by the size of the stack."""
 MAX_LARGE_DEPTH: Final = 20
 """Maximum nesting depth of a value that is larger than `SMALL_PIECE`."""
 _list: Final = msgspec.json.Decoder(list[msgspec.Raw])
@@ -58,7 +57,7 @@ def read_json(data: bytes, invalid: str = _INVALID, decoder: json.JSONDecoder | 
         raise BadRequest(f"{invalid}: {describe_error(text, error)}") from None
     except RecursionError:
         raise BadRequest(_TOO_DEEP) from None
-    if sys.version_info >= (3, 14) and len(data) > 2 * MAX_DEPTH:
+    if len(data) > 2 * MAX_DEPTH:
         _check_depth(value)
     return value
 

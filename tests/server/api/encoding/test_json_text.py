@@ -52,12 +52,9 @@ def test_deep_documents_are_rejected(depth: int) -> None:
         read_json(b"[" * depth + b"]" * depth)
 
 
-def test_documents_that_are_too_deep_for_some_pythons_are_read_or_rejected_in_words() -> None:
+def test_a_document_within_the_depth_limit_is_read() -> None:
     text = b"[" * 5_000 + b"]" * 5_000
-    try:
-        assert json.dumps(read_json(text)).encode() == text  # from Python 3.13 on
-    except BadRequest as error:
-        assert "nested too deeply" in str(error)
+    assert json.dumps(read_json(text)).encode() == text
 
 
 @given(st.text(alphabet='{}[]",:0123456789.eE+-truefalsn \\u', max_size=12))
