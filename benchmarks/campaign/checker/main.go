@@ -9,9 +9,10 @@ import (
 	"encoding/json"
 	"fmt"
 	"log"
+	"maps"
 	"math"
 	"os"
-	"sort"
+	"slices"
 	"time"
 
 	"github.com/anishathalye/porcupine"
@@ -83,10 +84,7 @@ func registerHistory(ops []Op) (history []porcupine.Operation) {
 			if op.Kind == "read" || !found {
 				continue
 			}
-			op.Shown, op.Index, op.Return = op.Sent, first.Index, first.Return
-			if op.Return < op.Call {
-				op.Return = op.Call
-			}
+			op.Shown, op.Index, op.Return = op.Sent, first.Index, max(first.Return, op.Call)
 		}
 		history = append(history, porcupine.Operation{Input: op, Call: op.Call, Return: op.Return})
 	}
@@ -131,13 +129,8 @@ func main() {
 	if len(byKey) == 0 {
 		log.Fatal("the history is empty")
 	}
-	var keys []string
-	for key := range byKey {
-		keys = append(keys, key)
-	}
-	sort.Strings(keys)
 	code := 0
-	for _, key := range keys {
+	for _, key := range slices.Sorted(maps.Keys(byKey)) {
 		switch check(byKey[key]) {
 		case porcupine.Illegal:
 			fmt.Printf("the history of %s is not linearizable\n", key)
