@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from orch.common.interfaces import Driver, Mount
 from orch.drivers.processes.isolated import IsolatedDriver, JavaDriver
+from orch.drivers.processes.supervised import search_path
 from orch.model.errors import DriverError
 from orch.node.processes import cgroups
 from orch.node.processes.executor import Supervisors
@@ -114,7 +115,8 @@ def test_java_runs_a_source_file_within_its_memory(supervisors: Supervisors, bun
     running = Running(driver, tmp_path, {"class": "-version"})
     assert driver.wait_task(running.handle, 60).exit_code == 0  # type: ignore[union-attr]  # it ended
     driver.destroy_task(running.handle)
-    version = subprocess.run(["java", "-version"], capture_output=True, text=True, check=True).stderr
+    java = shutil.which("java", path=search_path(running.task.env["PATH"]))  # a host may have several JVMs
+    version = subprocess.run([java, "-version"], capture_output=True, text=True, check=True).stderr
     assert version.splitlines()[-1] in running.output("stderr")
 
 
