@@ -76,7 +76,6 @@ LANES: Final = {
     # scripts/versions.sh runs these.
     "oldest": Lane(),
     "newest": Lane(),
-    "newest-fast": Lane(),
 }
 
 

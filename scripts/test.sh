@@ -42,7 +42,6 @@ if [ "$tier" = --lane ]; then
     reports=("${skips[@]}" --junitxml=".venv/lane-$2.xml")
     case $2 in
         oldest | newest) exec scripts/versions.sh "$2" "${reports[@]}" -m "not extended" --group ray --verbose ;;
-        newest-fast) exec scripts/versions.sh newest "${reports[@]}" -m "not slow and not extended" -n 2 ;;
         guarantees | sequences | walks | simulations) pytest+=(-n 2) ;;  # the clusters of the other lanes need both cores
     esac
     exec "${pytest[@]}" --lane="$2" --verbose --verbose --durations=10 --junitxml=".venv/lane-$2.xml"

@@ -19,6 +19,9 @@ jobs:
         with:
           fetch-depth: 0
           persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - id: list
         run: echo "lanes=$(python3 -m scripts.lanes --json)" >>"$GITHUB_OUTPUT"
 
@@ -35,10 +38,7 @@ jobs:
         with:
           fetch-depth: 0
           persist-credentials: false
-      - uses: actions/setup-python@v6
-        with:
-          python-version: "3.11"
-      - uses: mamba-org/setup-micromamba@v3
+      - uses: ./.github/actions/toolchains
       - name: Free disk space, since a runner may have only 14 GB
         run: sudo rm -rf /usr/local/lib/android /usr/local/.ghcup /usr/share/dotnet
       - run: sudo env "PATH=$PATH" CI=true scripts/test.sh --lane "$LANE"
@@ -53,10 +53,7 @@ jobs:
         with:
           fetch-depth: 0
           persist-credentials: false
-      - uses: actions/setup-python@v6
-        with:
-          python-version: "3.11"
-      - uses: mamba-org/setup-micromamba@v3
+      - uses: ./.github/actions/toolchains
       - run: sudo env "PATH=$PATH" CI=true scripts/setup.sh --test
       - run: sudo env "PATH=$PWD/.venv/bin:$PATH" python -m benchmarks.rolling_upgrade
 
@@ -68,9 +65,6 @@ jobs:
         with:
           fetch-depth: 0
           persist-credentials: false
-      - uses: actions/setup-python@v6
-        with:
-          python-version: "3.11"
-      - uses: mamba-org/setup-micromamba@v3
+      - uses: ./.github/actions/toolchains
       - run: sudo env "PATH=$PATH" CI=true scripts/setup.sh --lane runs
       - run: sudo env "PATH=$PWD/.venv/bin:$PATH" python -m scripts.hunt --minutes 60

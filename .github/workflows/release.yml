@@ -22,7 +22,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version-file: .python-version
       - run: scripts/setup.sh
       - run: .venv/bin/python -m hatchling build --target wheel
       - name: Check that the tag names the wheel's version

@@ -17,19 +17,12 @@ jobs:
   linux:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
-    strategy:
-      fail-fast: false
-      matrix:
-        python: ["3.11", "3.12", "3.13", "3.14"]
     steps:
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0
           persist-credentials: false
-      - uses: actions/setup-python@v6
-        with:
-          python-version: ${{ matrix.python }}
-      - uses: mamba-org/setup-micromamba@v3
+      - uses: ./.github/actions/toolchains
       # The tests of isolation and networks need root.
       - run: sudo env "PATH=$PATH" CI=true .ci/run
 
@@ -53,6 +46,6 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version-file: .python-version
       - run: python -m pip install --editable ".[test]"
       - run: python -m pytest -rfEs ${{ matrix.tests }}
