@@ -18,9 +18,7 @@ from orch.model.errors import UserError
 
 KNOCK_SECONDS: Final = 10.0
 MAX_PORT: Final = 65_535
-_REQUIREMENT: Final = (
-    "orch needs Ray 2.55 to 2.61 and Python 3.11 or newer, as in the image rayproject/ray:2.61.0-py311"
-)
+_REQUIREMENT: Final = "orch needs Ray 2.55 to 2.61 and Python 3.14"
 _VERSION_HELP: Final = (
     f"Install the same versions on all hosts. {_REQUIREMENT}. If pip replaced an older Ray when it installed orch, "
     "restart Ray on all hosts; or, to keep the cluster as it is and without orch, install the cluster's release of Ray "

@@ -349,7 +349,7 @@ def test_another_release_of_ray_is_explained_with_the_images_that_fit(monkeypatc
     monkeypatch.setenv("RAY_DEFAULT_PYTHON_VERSION_MATCH_LEVEL", "minor")
     with (
         socket.create_server(("127.0.0.1", 0)) as head,
-        pytest.raises(UserError, match=r"2\.46\.0.*rayproject/ray:.*-py311"),
+        pytest.raises(UserError, match=r"2\.46\.0.*Ray 2\.55 to 2\.61 and Python 3\.14"),
     ):
         cluster.connect(f"127.0.0.1:{head.getsockname()[1]}")
 
@@ -360,7 +360,7 @@ def test_an_installed_ray_that_is_too_old_is_rejected_before_the_cluster_is_join
     monkeypatch.setenv("RAY_DEFAULT_PYTHON_VERSION_MATCH_LEVEL", "minor")
     with (
         socket.create_server(("127.0.0.1", 0)) as head,
-        pytest.raises(UserError, match=r"Ray 2\.49\.0 .* too old.*rayproject/ray:.*-py311"),
+        pytest.raises(UserError, match=r"Ray 2\.49\.0 .* too old.*Ray 2\.55 to 2\.61 and Python 3\.14"),
     ):
         cluster.connect(f"127.0.0.1:{head.getsockname()[1]}")
 

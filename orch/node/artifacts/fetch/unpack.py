@@ -140,7 +140,7 @@ def _unpack_tar(tar: tarfile.TarFile, directory: Path, max_bytes: int, max_files
 
 
 def _reject_escape(member: tarfile.TarInfo, directory: Path) -> None:
-    """Allow only files, directories and links between them, in tar and zip archives alike. Raises: TarError, OSError."""
+    """Allow only files, directories and links between them. Raises: TarError, OSError."""
     path = directory / member.name
     targets = [path]
     if member.issym():
