@@ -27,6 +27,7 @@ max_workers: 2
 file_mounts:
   /opt/orch-wheel: ./dist
   /opt/orch-constraints.txt: ./deploy/constraints.txt
+  /opt/orch-environment.sh: ./deploy/environment.sh
   /root/.ray/auth_token: ~/.ray/auth_token
 
 setup_commands:
@@ -34,7 +35,7 @@ setup_commands:
   - apt-get update && DEBIAN_FRONTEND=noninteractive apt-get install -y python3-venv python3-dev g++ iptables containernetworking-plugins
   - command -v runc > /dev/null || DEBIAN_FRONTEND=noninteractive apt-get install -y runc
   - command -v dockerd > /dev/null || DEBIAN_FRONTEND=noninteractive apt-get install -y docker.io
-  - python3 -m venv /opt/orch && /opt/orch/bin/pip install -c /opt/orch-constraints.txt /opt/orch-wheel/orch-*.whl
+  - sh /opt/orch-environment.sh && /opt/orch/bin/pip install -c /opt/orch-constraints.txt /opt/orch-wheel/orch-*.whl
   - chmod 600 /root/.ray/auth_token
   - >-
     printf 'export %s\n'

@@ -50,7 +50,6 @@ build_cloud() {
     echo update_initramfs=no >"$root/etc/initramfs-tools/update-initramfs.conf"  # which that package would trigger
     in_root systemctl disable podman.service podman-auto-update.service podman-restart.service e2scrub_reap.service \
         apparmor.service
-    in_root python3 -m venv /opt/orch && mv "$root/opt/orch" "$directory/environment"
     # No other data source may look for a metadata service. The image has neither locales nor SSH.
     printf '%s\n' 'datasource_list: [NoCloud]' 'apt: {preserve_sources_list: true}' 'locale: false' 'ssh_genkeytypes: []' \
         'ssh: {emit_keys_to_console: false}' >"$root/etc/cloud/cloud.cfg.d/99-guest.cfg"

@@ -4,12 +4,12 @@ variable "region" {
 }
 
 variable "wheels" {
-  description = "A local directory with the wheels of orch and its dependencies, for Python 3.11 on x86-64."
+  description = "A local directory with the wheels of orch and its dependencies, for Python 3.14 on x86-64."
   type        = string
 
   validation {
     condition     = length(fileset(var.wheels, "orch-*.whl")) == 1
-    error_message = "The directory must have one wheel of orch: run `pip wheel -c deploy/constraints.txt -w DIRECTORY .` on Debian 12."
+    error_message = "The directory must have one wheel of orch: run `pip wheel -c deploy/constraints.txt -w DIRECTORY .` with Python 3.14 on Debian 12."
   }
 }
 

@@ -4,7 +4,7 @@
 #   docker build -f deploy/kuberay/Dockerfile -t orch:local .
 #
 # Ray needs one Python patch release in all pods, so a rebuilt image must replace all pods together.
-FROM python:3.12-slim
+FROM python:3.14-slim
 
 # KubeRay's probes call wget, and need the dashboard agent of ray[default]. torch.compile needs a compiler.
 RUN apt-get update && apt-get install -y --no-install-recommends wget g++ && rm -rf /var/lib/apt/lists/*

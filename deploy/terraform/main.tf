@@ -44,8 +44,10 @@ locals {
     done
   EOT
 
+  source = var.wheel_directory == null ? "" : "--no-index --find-links '${var.wheel_directory}'"
+
   requirement = (var.wheel_directory != null
-    ? "--no-index --find-links '${var.wheel_directory}' orch"
+    ? "${local.source} orch"
     : "'${replace(var.wheel_url == null ? "" : var.wheel_url, "'", "%27")}'"
   )
 
@@ -55,7 +57,7 @@ locals {
     export DEBIAN_FRONTEND=noninteractive
     ${join("\n", [for name, program in local.engines : "command -v ${program} > /dev/null || apt-get install -y ${name}"])}
     /usr/local/sbin/orch-setup
-    python3 -m venv /opt/orch
+    /usr/local/sbin/orch-environment ${local.source}
     /opt/orch/bin/pip install -c /opt/orch-constraints.txt ${local.requirement}
     ln -sf /opt/orch/bin/orch /usr/local/bin/orch
     (umask 077 && /usr/local/sbin/orch-token > /etc/orch/ray-token)
@@ -75,6 +77,7 @@ locals {
         { path = "/etc/orch/extra.hcl", permissions = "0600", content = var.extra_config },
         { path = "/etc/systemd/system/orch.service", permissions = "0644", content = file("${path.module}/../orch.service") },
         { path = "/opt/orch-constraints.txt", permissions = "0644", content = file("${path.module}/../constraints.txt") },
+        { path = "/usr/local/sbin/orch-environment", permissions = "0700", content = file("${path.module}/../environment.sh") },
         { path = "/usr/local/sbin/orch-setup", permissions = "0700", content = "#!/bin/sh\nset -eu\n${var.setup_command}\n" },
         { path = "/usr/local/sbin/orch-token", permissions = "0700", content = "#!/bin/sh\nset -eu\n${var.token_command}\n" },
         { path = "/usr/local/sbin/orch-install", permissions = "0700", content = local.install },

@@ -39,7 +39,7 @@ variable "wheel_directory" {
 }
 
 variable "setup_command" {
-  description = "Shell command that runs as root at first boot before orch is installed, such as a download to wheel_directory."
+  description = "Shell command that runs as root at first boot before orch is installed, such as a download to wheel_directory or an installation of python3.14."
   type        = string
   default     = ""
 }

@@ -28,6 +28,7 @@ from tests.support.network import Network, network, run
 from tests.support.wait import wait_until
 
 SERVER, GUEST = "192.0.2.1", "192.0.2.2"
+PYTHON = "python{}.{}".format(*sys.version_info)
 ORCH = str(Path(sys.executable).parent / "orch")
 KERNEL = "root=/dev/vda rw console=ttyS0 mitigations=off panic=-1 loglevel=3 net.ifnames=0 systemd.getty_auto=no"
 NETWORK = {
@@ -51,9 +52,15 @@ def build_wheels(directory: Path) -> None:
         run(sys.executable, "-m", "pip", "wheel", "-c", str(DEPLOY / "constraints.txt"), "-w", str(directory), copy)
 
 
+def copy_python(prefix: Path) -> None:
+    """The guest cannot download a Python, so it gets this one. The times of the files keep their byte code valid."""
+    assert sys.base_prefix != "/usr", "the guest cannot use the system's Python; create .venv from another"
+    shutil.copytree(sys.base_prefix, prefix, symlinks=True, ignore=shutil.ignore_patterns("site-packages", "test"))
+
+
 def install_dependencies(wheels: Path, environment: Path) -> None:
     """Do on this machine what takes too long under emulation. Of orch itself, only the byte code remains."""
-    packages = environment / "lib/python3.11/site-packages"
+    packages = environment / f"lib/{PYTHON}/site-packages"
     source = ("-c", str(DEPLOY / "constraints.txt"), "--no-index", "--find-links", str(wheels))
     run(sys.executable, "-m", "pip", "install", "--no-compile", "--target", str(packages), *source, "orch")
     subprocess.run([sys.executable, "-m", "compileall", "-qqf", "--invalidation-mode", "checked-hash", packages])

@@ -8,31 +8,25 @@ import os
 import re
 import shutil
 import subprocess
-import sys
 import uuid
 from pathlib import Path
 
 import pytest
 
-from tests.deploy.cloud_guest import SERVER, build_wheels, install_dependencies, make_disk, site
+from tests.deploy.cloud_guest import PYTHON, SERVER, build_wheels, copy_python, install_dependencies, make_disk, site
 from tests.deploy.provisioning import DEPLOY, apply, tofu
 from tests.support.guest import SCRIPT
 from tests.support.marks import needs_root
 from tests.support.programs import program
 from tests.support.wait import wait_until
 
-pytestmark = [
-    pytest.mark.extended,
-    pytest.mark.timeout(2400),
-    needs_root,
-    pytest.mark.skipif(sys.version_info[:2] != (3, 11), reason="the server needs the guest's Python 3.11"),
-]
+pytestmark = [pytest.mark.extended, pytest.mark.timeout(2400), needs_root]
 
 VARIABLES = {
     "server_addresses": [SERVER],
     "wheel_url": None,
     "wheel_directory": "/opt/orch/wheels",
-    "setup_command": "mkdir /opt/orch && mount LABEL=orch /opt/orch",
+    "setup_command": f"mkdir /opt/orch; mount LABEL=orch /opt/orch; ln -s /opt/orch/python/bin/{PYTHON} /usr/local/bin",
     "token_command": "cat /opt/orch/secret",
     "client_groups": {"lab": {"node_class": "small", "meta": {"rack": "r1"}}},
     "packages": ["runc", "iptables", "docker.io", "busybox-static"],
@@ -76,7 +70,8 @@ def booted(tmp_path_factory):
     if not (image / "disk").exists():
         program("debootstrap")
         subprocess.run([SCRIPT, "build-cloud", image], check=True)
-    disk = shutil.copytree(image / "environment", directory / "orch", symlinks=True)
+    disk = directory / "orch"
+    copy_python(disk / "python")
     build_wheels(disk / "wheels")
     install_dependencies(disk / "wheels", disk)
     with site() as made:

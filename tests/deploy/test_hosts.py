@@ -67,7 +67,7 @@ def test_the_example_for_aws_fits_the_providers_schema_and_configures_its_hosts(
         data = base64.b64decode(hosts[name]["user_data_base64"])
         assert len(data) <= 16 * 1024
         files = files_of(gzip.decompress(data))
-        for script in ("orch-setup", "orch-token", "orch-install"):
+        for script in ("orch-setup", "orch-environment", "orch-token", "orch-install"):
             subprocess.run(["sh", "-n"], input=files[f"/usr/local/sbin/{script}"], text=True, check=True)
         assert "s3://orch-1/wheels /opt/orch-wheels" in files["/usr/local/sbin/orch-setup"]
         (config := tmp_path / name).mkdir()

@@ -28,7 +28,7 @@ def test_every_command_pins_the_installed_ray_or_has_a_virtual_environment_of_it
                 continue
             if PIN in line:
                 pinned.add(path.name)
-            elif "python3 -m venv" not in previous + line:
+            elif not re.search("-m venv|orch-environment", previous + line):
                 unguarded.append(f"{path.relative_to(ROOT)}: {line}")
     assert not unguarded, "\n".join(unguarded)
     assert {"README.md", "deployment.md", "Dockerfile"} <= pinned

@@ -73,6 +73,12 @@ def test_every_recipe_installs_the_locked_versions() -> None:
         assert re.search(r" -c \S+constraints.txt ", install), recipe
 
 
+def test_every_recipe_installs_the_projects_python() -> None:
+    version = (DEPLOY.parent / ".python-version").read_text().strip()
+    assert f"\nversion={version}\n" in (DEPLOY / "environment.sh").read_text()
+    assert f"\nFROM python:{version}-slim\n" in (DEPLOY / "kuberay/Dockerfile").read_text()
+
+
 def test_kuberay_pods_have_rays_settings_and_each_server_has_a_name_and_a_volume() -> None:
     cluster, service, *claims = yaml.safe_load_all((DEPLOY / "kuberay/raycluster.yaml").read_text())
     groups = [cluster["spec"]["headGroupSpec"], *cluster["spec"]["workerGroupSpecs"]]
@@ -106,6 +112,7 @@ def write_files(document: str, root: Path) -> Path:
     assert subprocess.check_output([root / "usr/local/sbin/orch-token"], text=True) == "made-up\n"
     assert (root / "etc/systemd/system/orch.service").read_text() == (DEPLOY / "orch.service").read_text()
     assert (root / "opt/orch-constraints.txt").read_text() == (DEPLOY / "constraints.txt").read_text()
+    assert (root / "usr/local/sbin/orch-environment").read_text() == (DEPLOY / "environment.sh").read_text()
     for loop in re.findall(r"(?ms)^for mode .*?^done", script):
         local = loop.replace("/opt/orch/bin", str(Path(sys.executable).parent)).replace("/etc/", f"{root}/etc/")
         subprocess.run(["sh", "-euc", local], check=True)
