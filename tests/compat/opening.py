@@ -1,6 +1,7 @@
 """Today's server on the data directory of a fixture, and new nodes for the fixture's unfinished runs."""
 
 import asyncio
+import platform
 import threading
 from contextlib import contextmanager
 from types import SimpleNamespace
@@ -9,6 +10,8 @@ import pytest
 
 import orch
 from orch.actors.wiring.duties import OPTIONAL, serve_endpoints, start_duties
+from orch.drivers.processes.python_interpreters import find_interpreters
+from orch.model.options.drivers import PYTHON_INTERPRETERS
 from orch.server.api.http.server import serve
 from tests.support.cluster import LocalCluster, _listens, until
 from tests.support.pinned_data import PINNED, read_expected, unpack
@@ -18,6 +21,7 @@ from tests.support.serving import ingresses
 
 TIMEOUT = 90
 FOREVER = "876000h"
+OWN_PYTHON = "{}.{}".format(*platform.python_version_tuple())
 WITH_RUN_DATA = [path for path in PINNED if "run_data" in read_expected(path)]
 
 
@@ -25,6 +29,18 @@ def with_run(kind):
     """Runs a test for each fixture that has this kind of run."""
     paths = [path for path in WITH_RUN_DATA if kind in read_expected(path)["run_data"]["jobs"]]
     return pytest.mark.parametrize("pinned", paths, ids=lambda path: path.name)
+
+
+def python_of(fixtures):
+    """The minor version that has pickled the fixture's functions, such as `3.11`."""
+    return "{}.{}".format(*read_expected(fixtures)["run_data"]["python"])
+
+
+def require_python(fixtures):
+    """A function runs in the Python that has pickled it, so a node must have that version."""
+    versions = [platform.python_version(), *find_interpreters(PYTHON_INTERPRETERS.of({}))]
+    if not any(version.startswith(f"{python_of(fixtures)}.") for version in versions):
+        pytest.skip("this host lacks the Python that has pickled the fixture's functions")
 
 
 async def start_server(cluster, options):
@@ -44,6 +60,7 @@ async def start_node(cluster, name, settings):
     if not cluster.schedulers:
         cluster.start_scheduler("scheduler-1")
     options = {"driver.denylist": "docker,podman,java,qemu,exec,raw_exec", "cloud.metadata_url": "off"}
+    options["python.downloads"] = "0"
     cluster.start_node(name, meta={"stage": "after"}, network_interface="lo", options=options, **settings)
 
 

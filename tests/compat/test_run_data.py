@@ -3,15 +3,25 @@
 The fixture's node does not return, so all data comes from the server's directory or from the archive.
 """
 
-import sys
-
 import pytest
 
-from tests.compat.opening import FOREVER, TIMEOUT, WITH_RUN_DATA, opened, stdout_of, with_run
+from tests.compat.opening import (
+    FOREVER,
+    OWN_PYTHON,
+    TIMEOUT,
+    WITH_RUN_DATA,
+    opened,
+    require_python,
+    stdout_of,
+    with_run,
+)
 from tests.support.marks import needs_isolation
-from tests.support.pinned_data import read_expected, unpack
+from tests.support.pinned_data import unpack
 
 pytestmark = pytest.mark.slow
+
+WITHOUT_PYTHON_REQUEST = ("0.3.0", "v4")
+"""These functions ask for no version of Python, so their remaining calls fail in the Python of today's nodes."""
 
 
 @pytest.fixture(scope="module", params=WITH_RUN_DATA, ids=lambda path: path.name)
@@ -100,8 +110,12 @@ def test_an_interrupted_run_resumes_from_its_checkpoint_with_its_outputs(resumed
 
 @needs_isolation
 def test_an_interrupted_map_makes_only_the_remaining_calls(fixtures, resumed):
-    if read_expected(fixtures)["run_data"]["python"] != list(sys.version_info[:2]):
-        pytest.skip("the fixture's function was pickled by another minor version of Python")
+    if fixtures.name in WITHOUT_PYTHON_REQUEST:
+        values = resumed.job("map").results(TIMEOUT, return_errors=True)
+        assert values[:3] == [(0, "before"), (1, "before"), (4, "before")]
+        assert f"submitted from Python 3.11, but this task has Python {OWN_PYTHON}" in str(values[3])
+        return
+    require_python(fixtures)
     values = resumed.job("map").results(TIMEOUT)
     assert values == [(0, "before"), (1, "before"), (4, "before"), (9, "after"), (16, "after"), (25, "after")]
 

@@ -1,7 +1,6 @@
 """What `pin_run_kinds.py` has stored is whole after an upgrade, and each kind of queued run gives its result."""
 
 import hashlib
-import sys
 
 import pytest
 
@@ -14,7 +13,7 @@ from orch.model.levels import FORMAT_VERSION
 from orch.model.run_data.named_data import UPLOAD_PREFIX
 from orch.sdk.launch.downloads.versions import own_manifests
 from orch.sdk.launch.transfers import open_store
-from tests.compat.opening import TIMEOUT, WITH_RUN_DATA, opened, stdout_of
+from tests.compat.opening import OWN_PYTHON, TIMEOUT, WITH_RUN_DATA, opened, python_of, require_python, stdout_of
 from tests.compat.pin_run_kinds import LARGE_ARGUMENT, OWN_ORCH, SHELL_POOL, images
 from tests.support import serving
 from tests.support.marks import needs_isolation
@@ -29,6 +28,12 @@ WITH_KINDS = [path for path in WITH_RUN_DATA if "task_program" in read_expected(
 @pytest.fixture(scope="module", params=WITH_KINDS, ids=lambda path: path.name)
 def fixtures(request):
     return request.param
+
+
+@pytest.fixture
+def own_python(fixtures):
+    if python_of(fixtures) != OWN_PYTHON:
+        pytest.skip("only the Python that orch runs in has the node's orch")
 
 
 @pytest.fixture(scope="module")
@@ -48,8 +53,7 @@ def finalize(client):
 @pytest.fixture(scope="module", params=["before finalize", "after finalize"])
 def resumed(request, fixtures, tmp_path_factory):
     """A server with new nodes for the queued runs."""
-    if read_expected(fixtures)["run_data"]["python"] != list(sys.version_info[:2]):
-        pytest.skip("the fixture's function was pickled by another minor version of Python")
+    require_python(fixtures)
     directory = tmp_path_factory.mktemp("resumed")
     with opened(fixtures, directory, {}) as upgraded:
         if request.param == "after finalize":
@@ -164,11 +168,13 @@ def test_a_queued_shell_takes_a_session(resumed, tmp_path):
 
 
 @needs_isolation
+@pytest.mark.usefixtures("own_python")
 def test_a_queued_function_runs_beside_the_orch_of_its_node(queued):
     assert queued("function").result(TIMEOUT) == (12, "after")
 
 
 @needs_isolation
+@pytest.mark.usefixtures("own_python")
 def test_a_queued_function_gets_and_returns_public_objects(queued):
     check_public_objects(queued("public objects").result(TIMEOUT))
 

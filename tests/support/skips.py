@@ -31,8 +31,10 @@ EXPECTED = (
     # the versions that the distribution has
     "Docker loads OCI archives only with the containerd image store",
     "needs a recent podman",
-    "there is no newer Python beside this interpreter",
-    "the fixture's function was pickled by another minor version of Python",
+    "there is no other Python beside this interpreter",
+    "this host lacks the Python that has pickled the fixture's functions",
+    # fixtures that an older Python wrote; tests/compat/0.6.0-py314 runs these tests
+    "only the Python that orch runs in has the node's orch",
 )
 
 
