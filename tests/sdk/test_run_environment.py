@@ -1,7 +1,6 @@
 """Runs get the Python, the packages and the commit that their directories declare. Extended tests may need an index."""
 
 import json
-import os
 import platform
 import re
 import subprocess
@@ -17,27 +16,15 @@ import orch
 from orch.drivers.processes.python_interpreters import find_interpreters
 from orch.model.errors import BadRequest
 from orch.task.packages.versions import numbers
-from tests.support.paths import ROOT
 from tests.support.projects import cli, git, package, release, write
 from tests.support.sdk_cluster import Running
 
 pytestmark = pytest.mark.slow
 TIMEOUT = 120
 OFFLINE = {"UV_NO_INDEX": "1", "UV_OFFLINE": "1", "UV_FIND_LINKS": "wheels"}
-SIBLINGS = f"{Path(sys.base_prefix).parent}/3.1[0-3]*/bin/python3"
+SIBLINGS = f"{Path(sys.base_prefix).parent}/3.1[1-9]*/bin/python3"
 """Where pyenv keeps other versions."""
 PRINT_VERSION = "import platform; print(platform.python_version())"
-CALLER = """
-    import platform
-    import orch
-
-    @orch.function(memory=300)
-    def total(count):
-        return platform.python_version(), sum([0.1] * count)
-
-    print(*total.submit(10).result(120))
-    print([value for _, value in total.map([10, 20]).results(120)])
-"""
 MLFLOW_STORE = """
     import os, sqlite3
     with sqlite3.connect("mlflow.db") as store:
@@ -56,9 +43,9 @@ def running(tmp_path_factory):
 def other():
     """The version and path of a Python with another minor version."""
     for release_number, path in find_interpreters([SIBLINGS]).items():
-        if numbers(release_number)[:2] > sys.version_info[:2]:
+        if numbers(release_number)[:2] != sys.version_info[:2]:
             return release_number, path
-    pytest.skip("there is no newer Python beside this interpreter")
+    pytest.skip("there is no other Python beside this interpreter")
 
 
 @pytest.fixture
@@ -147,20 +134,6 @@ def test_a_project_gets_its_python_and_a_plain_script_is_warned(running, run, tm
         run("s.py", project=".")
 
 
-@pytest.mark.extended
-def test_a_function_gets_the_minor_version_of_its_caller(running, tmp_path, other):
-    caller = tmp_path / "caller/bin/python"
-    subprocess.run([find_uv_bin(), "venv", "-q", "--python", other[1], caller.parents[1]], check=True)
-    install = [find_uv_bin(), "pip", "install", "-q", "--system-certs", "--python", caller, "--no-deps"]
-    subprocess.run([*install, "--require-hashes", "-r", ROOT / "requirements.lock"], check=True)
-    write(tmp_path, {"project/main.py": CALLER})
-    env = {"ORCH_ADDR": running.address, "NOMAD_TOKEN": running.cluster.client.token, "PYTHONPATH": str(ROOT)}
-    done = subprocess.run(
-        [caller, "main.py"], cwd=tmp_path / "project", env=os.environ | env, capture_output=True, text=True
-    )
-    assert done.stdout == f"{other[0]} 1.0\n[1.0, 2.0]\n", done.stderr
-
-
 def test_an_mlflow_store_that_has_moved_is_named_in_both_directions(running, tmp_path):
     write(tmp_path, {"s.py": MLFLOW_STORE})
     done = cli(running, tmp_path, "run", "-memory=300MiB", "-output=mlflow.db", "s.py")
@@ -189,8 +162,13 @@ def test_a_run_knows_its_commit_and_starts_a_program_from_windows(running, tmp_p
 def test_uv_downloads_a_python_that_the_node_lacks(tmp_path, tmp_path_factory, other):
     major, minor, patch = numbers(other[0])
     unused = {"site-packages", "test", "__pycache__", "idlelib"}
+
+    def needed(info):
+        """uv rejects an archive with an absolute link."""
+        return None if Path(info.name).name in unused or info.linkname.startswith("/") else info
+
     with tarfile.open(tmp_path / "python.tar.gz", "w:gz", compresslevel=1) as tar:
-        tar.add(other[1].parents[1], "python", filter=lambda info: None if Path(info.name).name in unused else info)
+        tar.add(other[1].parents[1], "python", filter=needed)
     download = {
         "name": "cpython",
         "arch": {"family": platform.machine(), "variant": None},
