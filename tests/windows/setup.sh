@@ -10,7 +10,7 @@ wanted=$version-$(cat requirements.lock tests/windows/setup.sh | sha256sum | cut
 
 rm -rf "$target"
 micromamba create --yes --quiet --prefix "$target/python" --platform win-64 --override-channels --channel conda-forge \
-    "python=$version" openjdk=17 >/dev/null
+    "python=$version" openjdk >/dev/null
 rm -rf "$target/python/lib"  # pip, in a directory that Windows cannot tell from Lib
 rm -f "$target/python/DLLs/_wmi.pyd"  # crashes wine 8; Python works without it
 .venv/bin/uv pip install --quiet --target "$target/python/Lib/site-packages" --python-platform x86_64-pc-windows-msvc \
