@@ -1,14 +1,17 @@
 """A function in a container image, on a real docker daemon."""
 
 import contextlib
+import ipaddress
 import os
 import random
 import re
 import shutil
+import socket
 import subprocess
 import sys
 import sysconfig
 import tarfile
+import textwrap
 from pathlib import Path
 
 import pytest
@@ -17,12 +20,14 @@ from uv import find_uv_bin
 
 import orch
 from orch.model.errors import OrchError
+from orch.model.options.drivers import BRIDGE_SUBNET
 from tests.sdk.mapped_users import check_a_mapped_run, start_lab
 from tests.support.docker import IMAGE, docker_daemon
 from tests.support.projects import cli, package, release, write
 from tests.support.serving import PROGRAM, facts, ingresses
 from tests.support.stopped_runs import LINES, check_a_stop
 from tests.support.threaded_cluster import ThreadedCluster
+from tests.support.wait import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended]
 PYTHON_IMAGE = "orch-test-python:1"
@@ -88,6 +93,28 @@ def test_image_without_python_or_pip_is_reported(remote):
         remote(abs).options(image=IMAGE).submit(1).result(TIMEOUT)
     with pytest.raises(OrchError, match=r"(?s)No module named pip.*could not install anything"):
         remote(abs).options(pip=["anything"]).submit(1).result(TIMEOUT)
+
+
+def test_a_run_outside_a_team_admits_no_connection(running, tmp_path):
+    program = """
+        import socket
+        with socket.create_server(("", 8123)) as server:
+            address = socket.gethostbyname(socket.gethostname())
+            socket.create_connection((address, 8123)).close()
+            print(address, flush=True)
+            while True:
+                server.accept()
+    """
+    write(tmp_path, {"listen.py": textwrap.dedent(program)})
+    job_id = cli(running, tmp_path, "run", "-detach", f"-image={PYTHON_IMAGE}", "listen.py", stdin="").stdout.strip()
+    job = running.cluster.job(job_id)
+    try:
+        address = wait_until(lambda: cli(running, tmp_path, "logs", job_id, stdin="").stdout, "the address", TIMEOUT)
+        assert ipaddress.ip_address(address.strip()) in BRIDGE_SUBNET.of({})
+        with pytest.raises(OSError):
+            socket.create_connection((address.strip(), 8123), 2).close()
+    finally:
+        job.stop()
 
 
 def test_pins_in_an_image_are_honoured_or_named(running, tmp_path):

@@ -7,6 +7,7 @@ its exit code. The supervisor outlives the agent, so a container is recovered af
 from __future__ import annotations
 
 import contextlib
+import os
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -319,6 +320,12 @@ class ContainerDriver(WatchedDriver):
         except (APIError, requests.RequestException) as error:
             self.destroy_sandbox(alloc_id)
             raise DriverError(f"cannot create the allocation's network container: {error}", recoverable=True) from None
+        if pid and not os.path.exists(f"/proc/{pid}/root/{PROGRAM}"):  # noqa: PTH110  (never raises)
+            self.destroy_sandbox(alloc_id)  # the ID may be that of any other process here
+            raise DriverError(
+                "orch cannot reach the network of a container, because the daemon's processes are not visible here: "
+                "run orch directly on the daemon's host"
+            )
         return Sandbox(namespace=f"/proc/{pid}/ns/net", owner=name)
 
     def destroy_sandbox(self, alloc_id: str) -> None:

@@ -12,16 +12,16 @@ from orch.common.interfaces import MakesSandboxes
 from orch.common.limits.prepare_lock import give_way
 from orch.core.lifecycle import events
 from orch.model.errors import DriverError
-from orch.model.jobs.job import BATCH, SYSBATCH
-from orch.model.jobs.resources import PortMapping
+from orch.model.jobs.job import BATCH, SYSBATCH, TaskGroup
+from orch.model.jobs.resources import NetworkResource, PortMapping
 from orch.model.serving.endpoints import RELAY_PORT
-from orch.model.spec.intake.networks import BRIDGE
+from orch.model.spec.intake.networks import BRIDGE, leaves_network_open
 from orch.model.spec.tasks.env_ports import ports_of
 from orch.model.spec.tasks.interpolate import fill_network
 from orch.node.alloc_hooks.base import AllocHook
 from orch.node.networking import cni
 from orch.node.networking.host_networks import local_addresses, reachable_addresses
-from orch.node.networking.network import HOST_MODES, close, maker_of, port_map, wanted_network
+from orch.node.networking.network import HOST_MODES, Made, close, maker_of, port_map, wanted_network
 from orch.node.networking.ports import prove_free
 from orch.node.networking.resolv import Resolver
 from orch.node.tasks.task_paths import RETRY_SECONDS
@@ -38,21 +38,38 @@ class NetworkHook(AllocHook):
 
     _reported = ""
     _has_network = False
+    _adds_bridge: bool | None = None
 
     @property
     def may_block(self) -> bool:
         """A network namespace takes several programs to create and to remove."""
-        return wanted_network(self.context.group).mode not in HOST_MODES
+        job, group = self.context.job, self.context.group
+        return wanted_network(group).mode not in HOST_MODES or leaves_network_open(job, group)
+
+    @property
+    def _group(self) -> TaskGroup:
+        """The group, with a bridge in place of the container daemon's open one if this node can make a bridge.
+
+        The node decides, since a bridge in the job would keep the run off nodes without root or Linux.
+        """
+        context = self.context
+        if not leaves_network_open(context.job, context.group):
+            return context.group
+        if self._adds_bridge is None:
+            can_bridge = any(network.mode == BRIDGE for network in context.shared.node().node_resources.networks)
+            has_bridge = context.shared.networks.has_address(context.alloc.id)
+            self._adds_bridge = has_bridge or (can_bridge and not context.has_run)
+        return context.group.changed(networks=(NetworkResource(mode=BRIDGE),)) if self._adds_bridge else context.group
 
     @property
     def _maker(self) -> MakesSandboxes | None:
         shared = self.context.shared
-        return maker_of(self.context.group, {**shared.disabled_drivers, **shared.drivers})
+        return maker_of(self._group, {**shared.disabled_drivers, **shared.drivers})
 
     def prerun(self) -> None:
         """Create the network, or find the network that an earlier agent created."""
         context = self.context
-        group, shared = context.group, context.shared
+        group = self._group
         if self._is_replaceable and not self.state.running_tasks() and (problem := self.lost_address()):
             self.state.note("", events.network_failure("The host's address has changed"))
             raise DriverError(problem, recoverable=True)
@@ -66,8 +83,7 @@ class NetworkHook(AllocHook):
             group = group.changed(networks=(fill_network(wanted, context.environment().replace),))
         if wanted.mode.startswith(cni.MODE) and not self.state.running_tasks():
             self._await_cni()
-        made = shared.networks.create(context.alloc, group, self._maker, self._host_ip())
-        context.network, context.network_status = made
+        context.network, context.network_status = self._create(group)
         if self._is_closed and not self.state.running_tasks():
             close(context.network)
         if not self._is_replaceable:
@@ -76,6 +92,17 @@ class NetworkHook(AllocHook):
         network = context.network
         if network.namespace and network.mode != "none" and not (context.has_run or self._has_name_server()):
             self.add_event(NO_NAME_SERVER)
+
+    def _create(self, group: TaskGroup) -> Made:
+        context = self.context
+        try:
+            return context.shared.networks.create(context.alloc, group, self._maker, self._host_ip())
+        except DriverError as error:
+            if error.recoverable or not self._adds_bridge:
+                raise
+            self._adds_bridge = False
+            self.add_event(f"The run uses the container daemon's bridge, where all ports are open: {error}")
+            return context.shared.networks.create(context.alloc, context.group, None)
 
     @property
     def _is_closed(self) -> bool:
@@ -171,5 +198,6 @@ class NetworkHook(AllocHook):
         """Remove the network."""
         context = self.context
         context.shared.networks.host_ports.remove(context.alloc.id)
-        if self.may_block or wanted_network(context.group).dns is not None:
+        wanted = wanted_network(self._group)
+        if wanted.mode not in HOST_MODES or wanted.dns is not None:
             context.shared.networks.remove(context.alloc.id, self._maker)

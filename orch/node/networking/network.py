@@ -267,6 +267,10 @@ class Networks:
             _unplug(alloc_id)
         return True
 
+    def has_address(self, alloc_id: str) -> bool:
+        """Whether this or an earlier agent has connected the allocation to the bridge."""
+        return bool(self._leased(alloc_id))
+
     def _leased(self, alloc_id: str) -> str:
         return self._addresses().get(alloc_id, "")
 

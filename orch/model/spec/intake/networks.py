@@ -50,6 +50,13 @@ def with_own_networks(job: Job) -> Job:
     return job.changed(task_groups=tuple(groups))
 
 
+def leaves_network_open(job: Job, group: TaskGroup) -> bool:
+    """Whether the group is a single run whose containers would join the daemon's bridge, which admits every port."""
+    if job.run is None or job.type != BATCH or job.is_gang or group.networks:
+        return False
+    return _is_undecided(group) and all(task.driver in CONTAINER_DRIVERS for task in group.tasks)
+
+
 def _is_undecided(group: TaskGroup) -> bool:
     if any(network.mode for network in group.networks):
         return False

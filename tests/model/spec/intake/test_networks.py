@@ -1,7 +1,7 @@
 """Which groups get a namespace's default network."""
 
 from orch.model.jobs.options import JobOptions
-from orch.model.spec.intake.networks import with_own_networks
+from orch.model.spec.intake.networks import leaves_network_open, with_own_networks
 from tests.support.cases import cases
 from tests.support.node import job
 
@@ -17,5 +17,7 @@ RUN = {"Run": {"Script": {}}}
 )
 def test_only_a_single_runs_container_leaves_the_daemons_open_bridge(block, config, modes):
     given = job({"Driver": "docker", "Config": {"image": "x", **config}}, type="batch")
-    (group,) = with_own_networks(given.changed(orch=JobOptions.model_validate(block))).task_groups
+    given = given.changed(orch=JobOptions.model_validate(block))
+    assert leaves_network_open(given, given.task_groups[0]) == bool(modes)
+    (group,) = with_own_networks(given).task_groups
     assert [network.mode for network in group.networks] == modes
