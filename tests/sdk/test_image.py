@@ -36,7 +36,7 @@ TIMEOUT = 120
 
 def _make_image(address, archive):
     """An image with this interpreter, its standard library and their shared libraries, but no installed package."""
-    python, library = Path(sys.executable).resolve(), Path(sysconfig.get_path("stdlib"))
+    python, library = Path(sys.executable).resolve(), Path(sysconfig.get_path("stdlib")).resolve()
     programs = [python, "/bin/bash", "/usr/bin/tee", find_uv_bin()]
     linked = subprocess.run(
         ["ldd", *programs, *library.glob("lib-dynload/*.so")], capture_output=True, text=True
