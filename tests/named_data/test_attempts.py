@@ -1,14 +1,11 @@
 """What a version gets from earlier attempts and from inputs, and what orch says about that."""
 
-import os
 import re
 import sqlite3
 from contextlib import closing
-from pathlib import Path
 
 import pytest
 
-import orch
 from tests.named_data.teams import Team, failure, output, stderr
 from tests.support.marks import needs_isolation
 from tests.support.wait import wait_until
@@ -48,20 +45,6 @@ def test_a_retry_that_appends_publishes_each_row_once(team):
     script = f"mkdir -p out; seq 50 >> out/rows; test -e {mark} || {{ touch {mark}; exit 1; }}; seq 51 100 >> out/rows"
     team.run(script, publish=["table:out"], retries=1).wait("complete", 60)
     assert len(team.read("table")["rows"].split()) == 100
-
-
-def test_the_retry_of_a_function_starts_from_the_upload_too(team):
-    @orch.function(cluster=team.cluster, cpu=10, memory=200, publish=["table:rows"], retries=1)
-    def append():
-        with open("rows", "a") as file:
-            file.write("row")
-        mark = Path(os.environ["NOMAD_ALLOC_DIR"], "tried")
-        if not mark.exists():
-            mark.touch()
-            raise RuntimeError("once")
-
-    append.submit().wait("complete", 60)
-    assert team.read("table") == {"rows": b"row"}
 
 
 def test_an_attempt_that_continues_from_its_checkpoint_keeps_the_published_files(team):

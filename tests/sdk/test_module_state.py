@@ -19,7 +19,8 @@ CASES = {
     "helper": ('def env(name): return os.getenv(name)\nX = env("RATE")', "", "X", "0.5", "caller"),
     "imported": ("from case_required import X\nY = X * 2", "", "[X, Y]", ["0.5", "0.50.5"], None),
     "arguments": (
-        'p = argparse.ArgumentParser()\np.add_argument("--epochs", type=int, required=True)\nX = p.parse_args()',
+        'def parse():\n  p = argparse.ArgumentParser()\n  p.add_argument("--epochs", type=int, required=True)\n'
+        "  return p.parse_args()\nX = parse()",
         "", "X.epochs", 30, "caller",
     ),
     "file": ('X = json.load(open("config.json"))\nY = X["layers"] + 1', "", "Y", 13, "caller"),

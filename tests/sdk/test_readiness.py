@@ -75,7 +75,7 @@ def test_a_failing_check_shows_everywhere(
     wait_until(lambda: rendered.read_text() == "passing: 0 of 1", "the template to drop the instance")
     assert main(("service", "info", "other"), program="orch") == 1
     assert "No registration" in shown("service", "info", "-passing", "api")
-    assert f"Problems\napi.g[0] (failing check): {problem['Message']}\n" in shown("job", "status", "api")
+    assert f"Problems\napi.g[0] (failing check): {problem['Message'].rstrip()}\n" in shown("job", "status", "api")
     screen = shown("status")
     assert screen.startswith("Cluster  1 server; nodes: 1 ready; jobs: 1 degraded\n")
     assert "api is degraded: api.g[0] (failing check)" in screen and "\napi  degraded " in screen

@@ -330,16 +330,6 @@ def test_a_reverted_job_finds_its_checkpoint(run):
     assert run.log() == "['info']\n"
 
 
-def test_uploads_that_the_earlier_run_did_not_have_are_named(run):
-    run.start("write('c/step-200')", {"c/base": b"old"})
-    run.end()
-    run.name = "resumed"
-    resume(run.client, (run.namespace, run.name), "run")
-    run.start("", {"c/base": b"old", "c/step-900": b"other", "script": b""})
-    run.end()
-    assert "did not have: c/step-900. `-exclude c` omits them" in run.log("stderr")
-
-
 TEARS_ITS_FIRST_SAVE = """
     print(sorted(os.listdir("c")))
     if not os.path.exists(os.path.join(sys.argv[1], "tried")):

@@ -30,10 +30,11 @@ def test_a_generation_has_what_the_run_did_to_its_upload_in_any_attempt(run):
             write("out/late"), write("model.pt"), write("__pycache__/a.pyc")
             sys.exit()
         write("out/changed"), os.remove("out/gone"), write("out/new"), os.link("out/new", "out/twin")
+        write("c/step", "")
         signal.pause()
     """
     run.start(code, dict.fromkeys(("out/same", "out/changed", "out/gone", "data"), b"old"), outputs=["out"])
-    wait_until(lambda: "out/twin" in run.files())
+    wait_until(lambda: {"out/twin", "c/step"} <= run.files().keys())
     run.move()
     run.end()
     assert run.log() == "changed new same twin True\n0o100750 7 True\n"
