@@ -119,7 +119,8 @@ def check_command_line_clients(shell: Shell) -> None:
         "/v1/jobs" in json.loads(shell.run(example("reference/clients.md", "openapi.json") + "cat orch.json"))["paths"]
     )
     shell.run("orch job run -output web.hcl > web.json")
-    first, repeated = (json.loads(shell.run(example("reference/clients.md", "Idempotency-Key"))) for _ in range(2))
+    write = example("reference/clients.md", "orch context env") + example("reference/clients.md", "Idempotency-Key")
+    first, repeated = (json.loads(shell.run(write)) for _ in range(2))
     assert first["EvalID"] and first["EvalID"] == repeated["EvalID"]
     batch_job("task-api", "identity { env = true }", example("reference/clients.md", "--unix-socket"), shell)
     shell.logs("task-api", '"web"')

@@ -89,7 +89,7 @@ def env(call: Call) -> None:
         "TLS_SERVER_NAME": client.tls.server_name,
     }
     for name, value in values.items():  # a value that is left from another cluster must not apply to this one
-        call.say(f"export NOMAD_{name}={shell_word(value)}" if value else f"unset NOMAD_{name}")
+        call.say(f"export NOMAD_{name}={shell_word(value)}" if value or name == "TOKEN" else f"unset NOMAD_{name}")
 
 
 def _is_open(call: Call) -> bool:
