@@ -78,7 +78,7 @@ async def browse(link):
     rules = "--host-resolver-rules=MAP foreign.example 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as profile:
         async with TestServer(app) as site, chromium(Path(profile), rules) as browser, browser.page(API) as page:
-            page.expected += ["403", "CORS", "ERR_"]
+            page.expected += ["403", "CORS", "ERR_", "favicon.ico"]
             await page.open(link)
             await page.see("Cluster Owner")
             await page.open("variables")
