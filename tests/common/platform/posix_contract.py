@@ -135,6 +135,12 @@ class TestDocker(DriverContract):
         return {"image": IMAGE, "command": "/bin/sh", "args": ["-c", script]}
 
 
+class RunningWithJdk(Running):
+    def environment(self, directories):
+        """A host may also have a JVM that is too old for the classes of its `javac`."""
+        return {"PATH": str(Path(shutil.which("javac")).resolve().parent)}
+
+
 @pytest.mark.skipif(shutil.which("javac") is None, reason="a JDK is needed")
 def test_java_runs_a_class_on_the_host(supervisors: Supervisors, tmp_path: Path) -> None:
     body = "System.out.println(a[0] + (Runtime.getRuntime().maxMemory() <= 64 << 20)); System.exit(3);"
@@ -149,7 +155,7 @@ def test_java_runs_a_class_on_the_host(supervisors: Supervisors, tmp_path: Path)
     ):
         with pytest.raises(DriverError, match=problem):
             Running(driver, tmp_path, config)
-    running = Running(driver, tmp_path, {"class": "Main", "class_path": str(tmp_path), "args": ["fits: "]})
+    running = RunningWithJdk(driver, tmp_path, {"class": "Main", "class_path": str(tmp_path), "args": ["fits: "]})
     result = driver.wait_task(running.handle, 2 * TIMEOUT)
     driver.destroy_task(running.handle)
     assert result is not None
