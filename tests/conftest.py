@@ -124,7 +124,7 @@ def pytest_runtest_protocol(item: pytest.Item):
         return (yield)
     with pytest.MonkeyPatch.context() as patch:
         patch.delenv("RAY_AUTH_TOKEN", raising=False)
-        patch.setenv("RAY_AUTH_TOKEN_PATH", os.devnull)
+        patch.setenv("RAY_AUTH_TOKEN_PATH", "/nonexistent/auth_token")
         return (yield)
 
 
