@@ -61,6 +61,7 @@ def run_isolated(run: Callable[[Rig, int, int], Awaitable[None]], hosts: int, wa
     environment = os.environ | RAY_ENVIRONMENT | ray_variables()  # Ray reads its settings when it is imported
     environment |= {"RAY_AUTH_TOKEN": RAY_TOKEN, "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "1"}
     environment["GRPC_ENABLE_FORK_SUPPORT"] = "0"
+    environment["RAY_USE_TLS"] = "0"  # the proxy and the hollow raylets speak plain gRPC
     with tempfile.TemporaryDirectory(prefix="r", dir="/tmp") as directory:
         arguments = ["run", run.__module__, run.__name__, directory, str(hosts), str(wanted.seconds)]
         subprocess.run([*namespaces, sys.executable, "-m", MODULE, *arguments], env=environment, check=True)

@@ -11,7 +11,9 @@ from pathlib import Path
 from typing import Final
 
 from orch.cluster.agent.local_ray import agent_environment
-from orch.cluster.ray_job import join_ray
+from orch.cluster.ray_job import check_not_joined, join_ray
+from orch.cluster.ray_tls import Address, join_variables
+from orch.common.rpc.ray_internals import Private, require
 from orch.config.files import ConfigError, host_paths, load
 from orch.config.settings.ray_settings import is_too_old
 from orch.model.errors import UserError
@@ -54,13 +56,18 @@ def connect(address: str = "auto") -> None:
     if address == "auto":
         address = known_address() or address
     try:
-        _knock(address)
+        if address != "auto":
+            head = head_address(address)
+            socket.create_connection(head, timeout=KNOCK_SECONDS).close()  # Ray itself would retry for minutes
+            os.environ.update(join_variables(head))
         import ray
 
         if is_too_old(ray.__version__):  # such a Ray would accept this driver, and then fail to start orch's actors
             raise UserError(
                 f"Ray {ray.__version__} on this host is too old: {_REQUIREMENT}. Upgrade and restart Ray on all hosts"
             )
+        check_not_joined()
+        require(Private.LOAD_CONFIG)("")  # Ray has read its variables already if the program imported it earlier
         join_ray(address)
     except UserError:
         raise
@@ -88,13 +95,8 @@ def _explained(address: str, error: Exception) -> UserError:
     return UserError(f"cannot join {cluster}: {text}")
 
 
-def _knock(address: str) -> None:
-    """Check that something listens at the address; Ray itself would retry for minutes.
-
-    Raises: OSError if nothing listens, UserError for a malformed address.
-    """
-    if address == "auto":
-        return
+def head_address(address: str) -> Address:
+    """The host and the port of a Ray address. Raises: UserError."""
     if address.startswith("ray://"):
         raise UserError(
             f"{address} is a Ray Client address, which orch cannot use: run this command on a host of the Ray "
@@ -103,4 +105,4 @@ def _knock(address: str) -> None:
     host, _, port = address.rpartition(":")
     if not host or "/" in host or not port.isdecimal() or int(port) > MAX_PORT:
         raise UserError(f"{address!r} is not a valid Ray address: write it like 10.0.0.1:6379")
-    socket.create_connection((host.strip("[]"), int(port)), timeout=KNOCK_SECONDS).close()
+    return host.strip("[]"), int(port)

@@ -11,5 +11,5 @@
 
 `clock.py` supplies time and IDs to the pure cores. `workers.py` and `tasks.py` run threads and cancel asyncio tasks.
 `telemetry.py` and `stalls.py` measure a server, and `installation.py` identifies the code that a process has loaded.
-`imported_files.py` remembers the source of a user's modules.
+`imported_files.py` remembers the source of a user's modules. `tls_layer.py` encrypts an asyncio connection.
 """

@@ -17,8 +17,11 @@ FORMAT_VERSION: Final = 7
 """The newest level. Each format added only commands and optional fields, so earlier formats are read unchanged."""
 FIRST_LEVEL: Final = 4
 """The level of a stored state that names no level."""
+TLS_LEVEL: Final = 7
+"""From this level on, all hosts can encrypt Ray's traffic and that of relays."""
 ADDED: Final[frozenset[str]] = frozenset(
     {
+        "ClusterIdentity.tls_index",
         "DataVersionCreate.follows",
         "DesiredTransition.completes_job",
         "Evaluation.wanted_workers",

@@ -346,6 +346,7 @@ def test_another_release_of_ray_is_explained_with_the_images_that_fit(monkeypatc
         raise RuntimeError("Version mismatch: The cluster was started with:\n    Ray: 2.46.0")
 
     monkeypatch.setattr("ray.init", init)
+    monkeypatch.setattr("orch.cluster.ray_tls.PROBE_SECONDS", 0.01)  # this head never responds
     monkeypatch.setenv("RAY_DEFAULT_PYTHON_VERSION_MATCH_LEVEL", "minor")
     with (
         socket.create_server(("127.0.0.1", 0)) as head,
@@ -357,6 +358,7 @@ def test_another_release_of_ray_is_explained_with_the_images_that_fit(monkeypatc
 def test_an_installed_ray_that_is_too_old_is_rejected_before_the_cluster_is_joined(monkeypatch) -> None:
     monkeypatch.setattr("ray.__version__", "2.49.0")
     monkeypatch.setattr("ray.init", lambda **_: pytest.fail("joined the cluster"))
+    monkeypatch.setattr("orch.cluster.ray_tls.PROBE_SECONDS", 0.01)  # this head never responds
     monkeypatch.setenv("RAY_DEFAULT_PYTHON_VERSION_MATCH_LEVEL", "minor")
     with (
         socket.create_server(("127.0.0.1", 0)) as head,
@@ -370,6 +372,7 @@ def test_a_missing_token_is_also_explained_for_a_cluster_without_authentication(
         raise RuntimeError("Token authentication is enabled on this client, but it has no token")
 
     monkeypatch.setattr("ray.init", init)
+    monkeypatch.setattr("orch.cluster.ray_tls.PROBE_SECONDS", 0.01)  # this head never responds
     monkeypatch.setenv("RAY_DEFAULT_PYTHON_VERSION_MATCH_LEVEL", "minor")
     with socket.create_server(("127.0.0.1", 0)) as head, pytest.raises(UserError, match="RAY_AUTH_MODE=disabled"):
         cluster.connect(f"127.0.0.1:{head.getsockname()[1]}")

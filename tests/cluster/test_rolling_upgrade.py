@@ -56,10 +56,10 @@ def install(hosts):
 def start_own_ray(hosts):
     hosts.run("a", f"mkdir -p ~/.ray; echo {RAY_TOKEN} > ~/.ray/auth_token")
     for name in HOSTS:
-        hosts.run(name, 'eval "$(orch ray-env)"')
         role = "--head --include-dashboard=false" if name == "a" else "--address=a:6379"
         if name != "a":
             hosts.run("a", f"scp -rp ~/.ray {name}:")
+        hosts.run(name, 'eval "$(orch ray-env)"')
         hosts.run(name, f"ray start {role} --object-store-memory=80000000")
     hosts.run("a", "orch up")
 

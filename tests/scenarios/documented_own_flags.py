@@ -110,8 +110,13 @@ OWN_OPTIONS: Final = {
     }),
     "reports": (JOB + NODES, {
         "n usage [-daily]": "Date",
-        "n ray-env [-short-health-checks]": "health_check_timeout_ms=10000",
         "n job status [-force-color] $J | cat -v": r"\^..1m",
+    }),
+    "Ray's variables": ("export HOME=$PWD RAY_TMPDIR=$PWD RAY_AUTH_TOKEN=own; unset RAY_ADDRESS;", {
+        "n ray-env [-short-health-checks]": "health_check_timeout_ms=10000",
+        "n ray-env [-address 127.0.0.1:1] 2>&1 || true": "no Ray head responds",
+        'n ray-env [-name own.test] >own.env; . ./own.env;'
+        'openssl x509 -noout -text -in $RAY_TLS_SERVER_CERT': "DNS:own.test",
     }),
     "simulator": ("", {
         "n sim -world raft -seconds 1 [-seed 1]": "earlier lines",

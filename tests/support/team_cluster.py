@@ -86,8 +86,8 @@ def team_cluster(*servers, others=()):
         for host in (*servers, "laptop"):
             team.run(host, "pip install --no-deps orch-*.whl")
         for host in servers:
-            team.run(host, 'eval "$(orch ray-env)"')
             team.run(host, f"export RAY_AUTH_TOKEN={ray_token} ORCH_CLOUD_METADATA_URL=off")
+            team.run(host, 'eval "$(orch ray-env)"')
         team.start()
         team.join("vision")
         try:

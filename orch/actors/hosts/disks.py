@@ -24,6 +24,7 @@ from orch.common.storage.data_dir import (
     read_identity,
     write_file,
 )
+from orch.common.storage.level_file import store_level
 from orch.common.storage.snapshots import SnapshotStore
 from orch.common.storage.wal import WriteAheadLog
 from orch.core.raft.config import first_state
@@ -75,6 +76,7 @@ def prepare(server_dir: str, identity: Identity, is_founder: bool = False) -> Id
                 log.sync()
         if is_founder:
             write_file(directory / FOUNDING_FILE, b"")
+        store_level(directory, 0)
         write_file(directory / IDENTITY_FILE, msgspec.json.encode(identity) + b"\n")
         return identity
     finally:

@@ -129,6 +129,7 @@ DUTIES: Final = (
     Duty(restart_stalled, fault="stalls"),
     Duty(serve_endpoints, fault="endpoints"),
     RayDuty(ray_duties.serve_api, fault="server"),
+    RayDuty(ray_duties.publish_level, fault="server"),
     RayDuty(ray_duties.free_memory, fault="server"),
     RayDuty(ray_duties.fail_over_fast, fault="autopilot"),
     RayDuty(ray_duties.start_agents, fault="hosts"),

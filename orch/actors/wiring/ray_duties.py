@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
+from pathlib import Path
 from typing import NamedTuple
 
 from orch.actors.hosts.dedicated import started_by_dedicated_agent
@@ -12,6 +13,7 @@ from orch.actors.wiring.api_port import listen
 from orch.actors.wiring.early_lookups import look_up_actors
 from orch.actors.wiring.fast_failover import be_watched, follow_leaders
 from orch.actors.wiring.head_move import spare_waiting_hosts
+from orch.actors.wiring.level_copy import copy_level
 from orch.common.platform.memory_tuning import release_large_buffers, shrink_server
 from orch.common.rpc.server_list import publish_servers
 from orch.common.rpc.transport import Peers
@@ -31,6 +33,11 @@ class OnRay(NamedTuple):
 def serve_api(server: Server, on_ray: OnRay) -> list[Loop]:
     """Serve the HTTP API and the web UI."""
     return [partial(listen, server, on_ray.settings)]
+
+
+def publish_level(server: Server, on_ray: OnRay) -> list[Loop]:
+    """Keep a copy of the feature level on the disk, for `orch agent`."""
+    return [partial(copy_level, server, Path(on_ray.settings.data_dir))]
 
 
 def free_memory(server: Server, on_ray: OnRay) -> list[Loop]:

@@ -22,6 +22,7 @@ from orch.cluster.agent.node_starter import NodeStarter, posted_order
 from orch.cluster.agent.ray_process import SERVER_TITLE, RayProcess, client_environment
 from orch.cluster.agent.settings import AgentSettings
 from orch.cluster.agent.status import Status, runtime, versions
+from orch.cluster.agent.tls import allows_tls
 from orch.cluster.agent.watch import TIMEOUT
 from orch.common.installation import own_release
 from orch.common.platform import LINUX
@@ -72,6 +73,7 @@ class Agent:
         """The heads on whose Ray a server runs on this host, the older first."""
         self._up: BringUp | None = None
         self._order = ""
+        self._allows_tls = allows_tls(settings)
         self._ray_started = 0.0
         self._retries = 0
         self._retry_at = 0.0
@@ -141,6 +143,7 @@ class Agent:
             has_new_server=self._election.head in self._server_heads,
             is_dedicated=settings.is_dedicated,
             is_mode_open=settings.follows_cluster and self.head is None,
+            allows_tls=self._allows_tls,
             node_order=self._order if ray is not None and ray.head == self._election.head else "",
         )
 
@@ -153,6 +156,7 @@ class Agent:
         """One round of polling, and whatever follows from it."""
         settings = self._settings
         self.discovery.in_other_mode = None
+        self._allows_tls = allows_tls(settings)
         statuses, rejections = await self.discovery.poll()
         if self.must_change_mode:
             return
@@ -175,6 +179,7 @@ class Agent:
             address=host_port(settings.ip, settings.ray_port),
             may_start=(has_quorum or not (rejections or awaits_network)) and now >= self._retry_at,
             in_use=self._head_in_use(now),
+            has_tls=self._allows_tls and all(one.allows_tls for one in statuses),
         )
         if rays and rays[0].head == self._election.head:
             is_linked = has_quorum if rays[0].is_head else any(one.vote.host == rays[0].head.host for one in statuses)

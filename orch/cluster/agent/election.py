@@ -36,6 +36,8 @@ class Head(Record):
     host: str
     run: str
     address: str
+    has_tls: bool = False
+    """All hosts of this run use certificates that are derived from the token."""
 
     @property
     def rank(self) -> tuple[int, str, str]:
@@ -103,8 +105,9 @@ class Election:
         address: str,
         may_start: bool = True,
         in_use: Head | None = None,
+        has_tls: bool = False,
     ) -> None:
-        """Update `head` from one round of polling. `run` and `address` describe the head that this host would start.
+        """Update `head` from one round of polling. `run`, `address` and `has_tls` describe a head of this host.
 
         `in_use` is the head on whose Ray this host's actors run.
         """
@@ -117,7 +120,7 @@ class Election:
             return
         term = self._term_to_start(others, now)
         if term is not None and may_start and self._is_server and now >= self._backoff_until:
-            self.head = Head(term=term, host=self._host, run=run, address=address)
+            self.head = Head(term=term, host=self._host, run=run, address=address, has_tls=has_tls)
             self._term, self.is_standby = max(self._term, term), True
 
     def _best_known(self, others: Mapping[str, Vote], now: float, in_use: Head | None) -> Head | None:

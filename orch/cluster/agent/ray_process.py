@@ -28,7 +28,9 @@ from orch.actors.hosts import dedicated
 from orch.actors.supervisor import OrchServer
 from orch.cluster.agent.election import Head
 from orch.cluster.agent.settings import Address, AgentSettings
+from orch.cluster.agent.tls import tls_environment
 from orch.cluster.dev_ray.own_ray import QUICK_START, RAY_ENVIRONMENT, private_home
+from orch.cluster.ray_tls import HTTP2_PREFACE
 from orch.common.platform import LINUX
 from orch.common.rpc.host_resource import HOST_RESOURCE
 from orch.config.settings.ray_settings import QUIET, SILENT, ray_variables
@@ -43,12 +45,12 @@ KILL_SECONDS: Final = 10.0
 KEPT_SESSIONS: Final = 5
 """How many of Ray's session directories, with the actors' logs, are kept."""
 _PR_SET_PDEATHSIG: Final = 1
-_HTTP2_PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + b"\0\0\0\4\0\0\0\0\0"
 
 
 def client_environment(settings: AgentSettings, head: Head) -> dict[str, str]:
-    """The variables with which a program on this host joins the agent's Ray."""
-    return {"RAY_ADDRESS": head.address, "RAY_AUTH_MODE": "token", "RAY_AUTH_TOKEN_PATH": str(settings.token_file)}
+    """The variables with which a program on this host joins the agent's Ray. Raises: OSError."""
+    token = {"RAY_AUTH_MODE": "token", "RAY_AUTH_TOKEN_PATH": str(settings.token_file)}
+    return {"RAY_ADDRESS": head.address, **token, **tls_environment(settings, head)}
 
 
 def ray_environment(settings: AgentSettings) -> dict[str, str]:
@@ -150,7 +152,8 @@ class RayProcess:
         _prune(settings.ray_dir)
         (settings.ray_dir / dedicated.ORDER_FILE).unlink(missing_ok=True)  # it named an order of an earlier head
         self._log.unlink(missing_ok=True)  # an older run may still write to the file
-        process = spawn(self._command(), ray_environment(settings), settings.ray_dir, self._log)
+        environment = ray_environment(settings) | tls_environment(settings, self.head)
+        process = spawn(self._command(), environment, settings.ray_dir, self._log)
         try:
             self._session_file(process.pid).write_text(str(process.pid))
         except OSError:
@@ -244,7 +247,7 @@ async def _responds(address: Address, timeout: float) -> bool:
         async with asyncio.timeout(timeout):
             reader, writer = await asyncio.open_connection(*address)
             with closing(writer):
-                writer.write(_HTTP2_PREFACE)
+                writer.write(HTTP2_PREFACE)
                 await reader.read(1)
     except OSError as error:
         return isinstance(error, ConnectionResetError)  # a server with TLS rejects the preface

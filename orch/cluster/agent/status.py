@@ -39,6 +39,8 @@ class Status(Record):
     is_dedicated: bool = False
     is_mode_open: bool = False
     """The host would still take `is_dedicated` from the cluster."""
+    allows_tls: bool = False
+    """On a server host: nothing that this host knows stands against a new head with TLS."""
     node_order: str = ""
     """On the host of a dedicated cluster's head: the name of the order from which the hosts start their nodes."""
     waves: int = 0

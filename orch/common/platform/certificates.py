@@ -12,9 +12,13 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.types import CertificateIssuerPrivateKeyTypes, CertificatePublicKeyTypes
+from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from orch.model.errors import BadRequest
+
+Validity = int | tuple[datetime.datetime, datetime.datetime]
+"""A number of days from now, or the first and the last moment."""
 
 
 class KeyPair(NamedTuple):
@@ -26,7 +30,17 @@ class KeyPair(NamedTuple):
 
 def new_key() -> str:
     """A new private key."""
-    key = ec.generate_private_key(ec.SECP256R1())
+    return _key_text(ec.generate_private_key(ec.SECP256R1()))
+
+
+def derived_key(secret: bytes, purpose: bytes) -> str:
+    """The private key that everyone with the secret gets for this purpose."""
+    curve = ec.SECP256R1()
+    number = int.from_bytes(HKDF(hashes.SHA256(), length=48, salt=None, info=purpose).derive(secret))
+    return _key_text(ec.derive_private_key(number % (curve.group_order - 1) + 1, curve))
+
+
+def _key_text(key: ec.EllipticCurvePrivateKey) -> str:
     pkcs8 = serialization.PrivateFormat.PKCS8
     return key.private_bytes(serialization.Encoding.PEM, pkcs8, serialization.NoEncryption()).decode()
 
@@ -48,6 +62,13 @@ def certificates_in(data: bytes) -> str:
 def new_ca(name: str, days: int, *, subject: Iterable[tuple[str, str]] = (), domains: Sequence[str] = ()) -> KeyPair:
     """A self-signed CA. `subject` has further attributes by their `NameOID`; `domains` limits what the CA may sign."""
     key = new_key()
+    return KeyPair(self_signed(key, name, days, subject=subject, domains=domains), key)
+
+
+def self_signed(
+    key: str, name: str, days: Validity, *, subject: Iterable[tuple[str, str]] = (), domains: Sequence[str] = ()
+) -> str:
+    """The certificate of a CA with this key, as `new_ca` describes."""
     signer = _private_key(key)
     attributes = [x509.NameAttribute(getattr(NameOID, oid), value) for oid, value in (*subject, ("COMMON_NAME", name))]
     builder = _builder(x509.Name(attributes), x509.Name(attributes), signer.public_key(), days)
@@ -57,11 +78,17 @@ def new_ca(name: str, days: int, *, subject: Iterable[tuple[str, str]] = (), dom
     builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
     builder = builder.add_extension(usage, critical=True)
     builder = builder.add_extension(x509.SubjectKeyIdentifier.from_public_key(signer.public_key()), critical=False)
-    return KeyPair(_text(builder.sign(signer, hashes.SHA256())), key)
+    return _text(builder.sign(signer, hashes.SHA256()))
 
 
 def issue(
-    ca: KeyPair, public_key: str, names: Sequence[str], days: int, *, addresses: Sequence[str] = (), is_server: bool
+    ca: KeyPair,
+    public_key: str,
+    names: Sequence[str],
+    days: Validity,
+    *,
+    addresses: Sequence[str] = (),
+    is_server: bool,
 ) -> str:
     """A certificate for DNS names and IP addresses; the first name is the common name. Raises: BadRequest."""
     signer = _private_key(ca.key)
@@ -98,17 +125,19 @@ def _private_key(text: str) -> CertificateIssuerPrivateKeyTypes:
 
 
 def _builder(
-    subject: x509.Name, issuer: x509.Name, key: CertificatePublicKeyTypes, days: int
+    subject: x509.Name, issuer: x509.Name, key: CertificatePublicKeyTypes, days: Validity
 ) -> x509.CertificateBuilder:
     now = datetime.datetime.now(datetime.UTC)
+    if isinstance(days, int):
+        days = now - datetime.timedelta(minutes=1), now + datetime.timedelta(days=days)
     return (
         x509.CertificateBuilder()
         .subject_name(subject)
         .issuer_name(issuer)
         .public_key(key)
         .serial_number(x509.random_serial_number())
-        .not_valid_before(now - datetime.timedelta(minutes=1))
-        .not_valid_after(now + datetime.timedelta(days=days))
+        .not_valid_before(days[0])
+        .not_valid_after(days[1])
     )
 
 

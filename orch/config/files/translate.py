@@ -66,7 +66,7 @@ ALWAYS: Final = {
 
 _INSTEAD: Final = {
     "plugin.raw_exec.config.no_cgroups": "use resource_limits = false in this block",
-    "tls.rpc": "traffic between hosts is encrypted when Ray runs with RAY_USE_TLS=1, and between regions by tls.http",
+    "tls.rpc": "traffic between hosts is encrypted by Ray's TLS, and between regions by tls.http",
     "tls.verify_server_hostname": "hosts authenticate each other with Ray's token, and regions always verify names",
     "server.encrypt": "gossip between regions uses mutual TLS",
     "server.default_scheduler_config": "use `orch operator scheduler set-config`",

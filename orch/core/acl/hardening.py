@@ -88,7 +88,7 @@ def _network(state: Snapshot, settings: Mapping[str, object], host: HostFacts) -
     yield _check("ray-auth", "Ray authentication", problem, fix)
     is_safe = host.ray_tls or sum(1 for _ in state.nodes()) <= 1
     problem = "" if is_safe else "Jobs, ACL tokens, task logs and Ray's token cross the network unencrypted."
-    fix = "Start Ray with RAY_USE_TLS=1 and its three certificate variables (docs/security.md)."
+    fix = 'Restart Ray on all hosts, as docs/reference/deployment.md describes under "Ray\'s TLS".'
     yield _check("ray-tls", "Ray TLS", problem, fix)
 
 

@@ -100,4 +100,5 @@ def _targets(state: Snapshot, job: Job) -> Iterator[Target]:
         port = port_of(alloc, RELAY_PORT)
         node = state.node(alloc.node_id)
         if port is not None and node is not None:
-            yield Target(port.host_ip, port.value, relay_key(node.secret_id, alloc.id), alloc.id)
+            key = relay_key(node.secret_id, alloc.id)
+            yield Target(port.host_ip, port.value, key, alloc.id, has_tls=state.had_tls_at(alloc.create_index))

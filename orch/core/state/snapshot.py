@@ -18,6 +18,7 @@ from orch.model.jobs.job import Job
 from orch.model.jobs.job_history import JobHistory
 from orch.model.jobs.policies import ScalingPolicy
 from orch.model.jobs.service import ServiceRegistration
+from orch.model.levels import TLS_LEVEL
 from orch.model.nodes.node import Node, NodePool
 from orch.model.run_data.named_data import DataName, DataVersion
 from orch.model.run_data.segments import Segment
@@ -501,6 +502,11 @@ class Snapshot:
         """The active feature level."""
         identity = self._tables.cluster_meta.rows.get("cluster")
         return self._tables.unnamed_level if identity is None else identity.level
+
+    def had_tls_at(self, index: int) -> bool:
+        """Whether the cluster had reached `TLS_LEVEL` before this index."""
+        identity = self._tables.cluster_meta.rows.get("cluster")
+        return identity is not None and identity.level >= TLS_LEVEL and index > identity.tls_index
 
     @property
     def old_rules(self) -> Rules:

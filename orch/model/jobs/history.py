@@ -98,6 +98,8 @@ class ClusterIdentity(Record, gc=False):
     cluster_id: str = ""
     create_time: int = 0
     level: int = FIRST_LEVEL
+    tls_index: int = 0
+    """The index at which an older cluster reached `TLS_LEVEL`."""
 
 
 class RestorePart(Record, gc=False):

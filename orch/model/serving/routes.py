@@ -12,6 +12,8 @@ class Target(Record):
     port: int
     key: bytes
     alloc_id: str = ""
+    has_tls: bool = False
+    """False if orch 0.6.0 may have started the relay."""
 
 
 class Route(Record):

@@ -92,7 +92,7 @@ def test_a_route_has_the_endpoints_settings_and_the_address_and_key_of_each_rela
     assert (route.max_queue, route.max_request_bytes, route.allowed_origins) == (7, 2048, tuple(origins))
     assert (route.has_affinity, route.host_header) == (True, f"localhost:{DEFAULT_PORT}")
     port = port_of(alloc, RELAY_PORT).value
-    assert route.targets == (Target("10.0.0.1", port, relay_key(node.secret_id, alloc.id), alloc.id),)
+    assert route.targets == (Target("10.0.0.1", port, relay_key(node.secret_id, alloc.id), alloc.id, has_tls=True),)
 
 
 def test_an_ingress_learns_that_no_endpoint_is_left():

@@ -105,6 +105,5 @@ NOT_RUN: Final = {
 }
 """By page and a string of the example. These are still validated, and single-region jobs are planned.
 
-Elsewhere, tests/cluster/test_ray_tls.py runs the recipe for Ray's TLS.
-tests/procedures runs the procedures that need `orch agent`.
+Elsewhere, tests/procedures runs the procedures that need `orch agent`.
 """

@@ -25,6 +25,7 @@ from orch.model.errors import Conflict, NotFound
 from orch.model.jobs.history import ClusterIdentity
 from orch.model.jobs.job import DEAD
 from orch.model.jobs.service import ServiceRegistration
+from orch.model.levels import TLS_LEVEL
 from orch.model.volumes.volume import HostVolume
 
 
@@ -48,7 +49,10 @@ def record_cluster(command: ClusterMetadata, view: Snapshot, *, into: Tables) ->
     elif command.level > view.level:
         if view.level < run_meta.BLOCK_LEVEL <= command.level:
             _migrate_runs(view, into=into)
-        into.cluster_meta.put(replace(view.rows("cluster_meta")["cluster"], level=command.level))
+        identity = replace(view.rows("cluster_meta")["cluster"], level=command.level)
+        if view.level < TLS_LEVEL <= command.level:
+            identity = replace(identity, tls_index=view.index)
+        into.cluster_meta.put(identity)
     if command.accounting_start:
         start_accounting(command.accounting_start, into=into)
 

@@ -31,7 +31,7 @@ from orch.model.command_base import IdempotencyRecord
 from orch.model.encoding.schemas import NewerData
 from orch.model.errors import NotFound, OrchError, UserError
 from orch.model.jobs.history import RestorePart
-from orch.model.levels import FINALIZE
+from orch.model.levels import FINALIZE, TLS_LEVEL
 from orch.model.nodes.node import INITIALIZING, READY, Node
 
 
@@ -90,6 +90,8 @@ def read_state(command: StateRestore, view: Snapshot, index: int) -> Restored:
         rows[name] = list(view.rows(name).values())
     _keep_revocations(view, into=rows)
     rows["cluster_meta"] = [replace(row, level=view.level) for row in rows.get("cluster_meta", ())]
+    if head.format < TLS_LEVEL <= view.level:
+        rows["cluster_meta"] = [replace(row, tls_index=index) for row in rows["cluster_meta"]]
     if head.format < run_meta.BLOCK_LEVEL <= view.level:
         _migrate_runs(into=rows)
     rows["nodes"] = [_awaiting_heartbeat(node, view) for node in rows.get("nodes", ())]

@@ -10,6 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, cast, final
 
+from orch.node.serving.relay.encryption import HANDSHAKE, RelaySide, context_for
 from orch.node.serving.relay.pipe import Pipe, ResponsePipe, has_hung_up, reset, reset_at_close
 from orch.node.serving.relay.program import Program
 from orch.node.serving.relay.wire import GREETING_BYTES, HALF, HEARTBEAT_SECONDS, Order, Settings, State
@@ -26,6 +27,7 @@ class Relay:
 
     def __init__(self, settings: Settings) -> None:
         self.key = bytes.fromhex(settings["key"])
+        self.tls = context_for(self.key, is_relay=True)
         self.unverified: dict[asyncio.Transport, None] = {}
         self._settings = settings
         self._program = Program(settings["addresses"], settings["port"], settings["check"], self._announce)
@@ -118,10 +120,11 @@ class Relay:
 
 @final
 class _Caller(asyncio.Protocol):
-    """Reads the greeting."""
+    """Reads the greeting, or passes a connection that starts with TLS to a `_Caller` inside that TLS."""
 
-    def __init__(self, relay: Relay) -> None:
+    def __init__(self, relay: Relay, *, is_encrypted: bool = False) -> None:
         self._relay = relay
+        self._is_encrypted = is_encrypted
         self._received = b""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -139,14 +142,17 @@ class _Caller(asyncio.Protocol):
         self._received += data
         if len(self._received) < GREETING_BYTES:
             return
-        if len(self._received) > GREETING_BYTES or not hmac.compare_digest(
-            self._received[:HALF], self._relay.key[:HALF]
-        ):
-            self._transport.abort()
-            return
         self._deadline.cancel()
         self._relay.unverified.pop(self._transport, None)
-        self._relay.obey(self._transport, self._received[HALF])
+        if len(self._received) == GREETING_BYTES and hmac.compare_digest(self._received[:HALF], self._relay.key[:HALF]):
+            self._relay.obey(self._transport, self._received[HALF])
+        elif self._received.startswith(HANDSHAKE) and not self._is_encrypted:
+            layer = RelaySide(self._relay.tls, _Caller(self._relay, is_encrypted=True))
+            self._transport.set_protocol(layer)
+            layer.connection_made(self._transport)
+            layer.data_received(self._received)
+        else:
+            self._transport.abort()
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._deadline.cancel()

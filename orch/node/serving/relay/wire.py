@@ -1,6 +1,7 @@
 """A caller sends the first half of the key and an order. The relay responds with the second half and its state.
 
-The second half tells the caller that no other program has taken over the port.
+The second half tells the caller that no other program has taken over the port. A caller on another host first
+starts TLS (`encryption.py`).
 """
 
 from __future__ import annotations

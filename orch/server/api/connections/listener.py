@@ -20,11 +20,11 @@ from typing import Any, Final, final
 
 from orch.common.platform import WINDOWS
 from orch.common.run_data import wire
+from orch.common.tls_layer import TlsLayer
 from orch.model.util.backoff import Backoff
 from orch.server.api.connections.connection_limits import ConnectionLimiter, HTTPConnection
 from orch.server.api.connections.grpc_relay import Relays, is_grpc_handshake
 from orch.server.api.connections.tls import Certificates, Files
-from orch.server.api.connections.tls_layer import TlsLayer
 
 log: Final = logging.getLogger("orch.api")
 

@@ -13,13 +13,13 @@ from typing import Final, final
 from msgspec.structs import replace
 
 from orch.common.platform import sockets
+from orch.common.tls_layer import TlsLayer
 from orch.model.errors import UserError
 from orch.model.serving.endpoint_load import LoadReport
 from orch.model.serving.routes import Update
 from orch.model.values import host_port
 from orch.node.serving.relay.wire import probe_when_quiet
 from orch.server.api.connections.sites import is_loopback
-from orch.server.api.connections.tls_layer import TlsLayer
 from orch.server.serving.ingress.control import retire
 from orch.server.serving.ingress.front import Front
 from orch.server.serving.ingress.messages import SOCKET, Config, Done, Measured, receive, send

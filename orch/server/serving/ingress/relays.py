@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+import ssl
 import time
 from collections.abc import Callable
 from contextlib import closing, suppress
+from functools import cached_property
 from typing import Final, NamedTuple, cast, final
 
 from orch.core.serving.dispatch import Backend
 from orch.model.serving.routes import Target
 from orch.model.util.backoff import Backoff
 from orch.node.serving.relay import wire
+from orch.node.serving.relay.encryption import IngressSide, context_for
 from orch.node.serving.relay.wire import Order, State
 
 CONNECT_SECONDS: Final = 5.0
@@ -35,6 +38,12 @@ class Link(NamedTuple):
     opened_at: float
 
 
+def leaves_host(connection: asyncio.BaseTransport) -> bool:
+    """The kernel gives a connection to one of its own addresses that address as the source."""
+    peer = connection.get_extra_info("peername")
+    return peer is None or peer[0] != connection.get_extra_info("sockname")[0]
+
+
 @final
 class Replica(Backend):
     """Follows one relay's state. `on_state` is called whenever the relay has said whether its program is ready."""
@@ -56,10 +65,12 @@ class Replica(Backend):
 
     async def _watch(self) -> None:
         async with asyncio.timeout(SILENT_SECONDS) as silence:
-            reader, writer = await asyncio.open_connection(self.target.host, self.target.port)
-            with closing(writer):
-                writer.write(wire.greeting(self.target.key, Order.WATCH))
-                state: int = wire.state_in(await reader.readexactly(wire.GREETING_BYTES), self.target.key)
+            transport, received = await self._greet(Order.WATCH)
+            with closing(transport):
+                state: int = wire.state_in(received[: wire.GREETING_BYTES], self.target.key)
+                reader = asyncio.StreamReader()
+                reader.feed_data(received[wire.GREETING_BYTES :])
+                transport.set_protocol(asyncio.StreamReaderProtocol(reader))
                 while True:
                     silence.reschedule(asyncio.get_running_loop().time() + SILENT_SECONDS)
                     self.set_ready(state == State.READY)
@@ -68,13 +79,10 @@ class Replica(Backend):
 
     async def connect(self) -> Link:
         """A new connection to the program. Raises: NotSent."""
-        target, loop = self.target, asyncio.get_running_loop()
         try:
-            async with asyncio.timeout(CONNECT_SECONDS):
-                transport, greeting = await loop.create_connection(lambda: _Greeting(target), target.host, target.port)
+            transport, received = await self._greet(Order.CONNECT)
             try:
-                await greeting.is_over.wait()
-                if wire.state_in(greeting.received, target.key) is not State.READY or transport.is_closing():
+                if wire.state_in(received, self.target.key) is not State.READY:
                     raise ConnectionRefusedError
             except BaseException:
                 transport.abort()
@@ -82,6 +90,31 @@ class Replica(Backend):
         except OSError:
             raise NotSent from None
         return Link(transport, time.monotonic())
+
+    @cached_property
+    def _tls(self) -> ssl.SSLContext:
+        return context_for(self.target.key, is_relay=False)
+
+    async def _greet(self, order: Order) -> tuple[asyncio.Transport, bytes]:
+        """An open connection that has carried the order, and what the relay has sent. Raises: OSError."""
+        target, loop = self.target, asyncio.get_running_loop()
+        async with asyncio.timeout(CONNECT_SECONDS):
+            connection, _ = await loop.create_connection(asyncio.Protocol, target.host, target.port)
+        try:
+            greeting = _Greeting(wire.greeting(target.key, order))
+            is_encrypted = target.has_tls and leaves_host(connection)
+            layer = IngressSide(self._tls, greeting) if is_encrypted else None
+            if connection.is_closing():
+                raise ConnectionResetError
+            connection.set_protocol(layer or greeting)
+            (layer or greeting).connection_made(connection)
+            await greeting.is_over.wait()
+            if connection.is_closing():
+                raise ConnectionResetError
+        except BaseException:
+            connection.abort()
+            raise
+        return layer or connection, greeting.received
 
     async def close(self) -> None:
         """Returns once the open requests have finished."""
@@ -144,14 +177,14 @@ class _Idle(asyncio.Protocol):
 class _Greeting(asyncio.Protocol):
     """A new connection's protocol, until the relay has responded."""
 
-    def __init__(self, target: Target) -> None:
+    def __init__(self, greeting: bytes) -> None:
         self.received = b""
         self.is_over = asyncio.Event()
-        self._key = target.key
+        self._greeting = greeting
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         wire.probe_when_quiet(transport.get_extra_info("socket"))
-        cast(asyncio.Transport, transport).write(wire.greeting(self._key, Order.CONNECT))
+        cast(asyncio.Transport, transport).write(self._greeting)
 
     def data_received(self, data: bytes) -> None:
         self.received += data

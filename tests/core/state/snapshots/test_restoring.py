@@ -6,7 +6,7 @@ import pytest
 
 from orch.core.state.snapshots.archive import digest, dump, load
 from orch.core.state.store import StateStore
-from orch.model.command import NamespaceUpsert, StateRestore
+from orch.model.command import ClusterMetadata, NamespaceUpsert, StateRestore
 from orch.model.errors import UserError
 from orch.model.tenants.security import Namespace
 from tests.support.snapshots import saved, upload
@@ -36,6 +36,21 @@ def test_a_restore_replaces_the_whole_state_and_increases_the_index(saved_at: in
     assert (again.offset, again.restored, digest(again)) == (store.offset, store.restored, digest(store))
     store.apply(store.index + 1, NamespaceUpsert(namespaces=(Namespace(name="after"),)))
     assert names(store) == {"default", "then", "after"}
+
+
+@pytest.mark.parametrize("is_restored", [False, True], ids=["finalized", "restored"])
+def test_what_began_below_the_level_of_tls_is_not_expected_to_have_tls(is_restored: bool) -> None:
+    old, new = with_namespace("old", index=50), StateStore()
+    old.apply(51, ClusterMetadata(cluster_id="old", level=6))
+    assert not old.snapshot().had_tls_at(51)
+    new.apply(1, ClusterMetadata(cluster_id="new", level=7))
+    assert new.snapshot().had_tls_at(2)
+    if is_restored:
+        parts = upload(saved(old), into=new)
+        new.apply(new.index + 1, StateRestore(upload_id="u", parts=parts))
+    else:
+        old.apply(52, ClusterMetadata(cluster_id="old", level=7))
+    assert list(map((new if is_restored else old).snapshot().had_tls_at, (51, 53))) == [False, True]
 
 
 def test_a_damaged_upload_changes_nothing() -> None:

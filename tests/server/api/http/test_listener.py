@@ -111,7 +111,7 @@ def test_half_open_handshakes_do_not_block_other_clients(place: Place, monkeypat
     monkeypatch.setattr(
         "orch.server.api.connections.listener.FIRST_BYTES_SECONDS", 3600
     )  # a blocked client would time out
-    monkeypatch.setattr("orch.server.api.connections.tls_layer.HANDSHAKE_SECONDS", 3600)
+    monkeypatch.setattr("orch.common.tls_layer.HANDSHAKE_SECONDS", 3600)
     half = [socket.create_connection(("127.0.0.1", place.server)) for _ in range(400)]
     for connection in half[::2]:
         connection.sendall(b"\x16\x03\x01\x02\x00\x01")  # the beginning of a handshake

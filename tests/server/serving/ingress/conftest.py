@@ -24,6 +24,7 @@ class Rig:
         self.front = Front(needs_token=True)
         self.programs = {}
         self.probes = 0
+        self.relay_host = "127.0.0.2"  # another address than the ingress's, so the connections have TLS
         self.is_loaded = asyncio.Event()
         self.is_loaded.set()
 
@@ -59,8 +60,8 @@ class Rig:
 
     async def relay(self, port, check=""):
         """The relay of the program on this port."""
-        listener = socket.create_server(("127.0.0.1", 0))
-        target = Target(*listener.getsockname(), os.urandom(32))
+        listener = socket.create_server((self.relay_host, 0))
+        target = Target(*listener.getsockname(), os.urandom(32), has_tls=True)
         place = {"addresses": ["127.0.0.1"], "port": port, "check": check}
         relay = Relay({"listener": listener.detach(), "key": target.key.hex(), "directory": "/", **place})
         self.stack.push_async_callback(asyncio.wait_for, asyncio.create_task(relay.run()), None)

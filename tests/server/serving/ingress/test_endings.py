@@ -16,30 +16,12 @@ from orch.node.serving.relay import wire
 from orch.node.serving.relay.pipe import has_hung_up
 from orch.server.serving.ingress import connections, relays, websockets
 from orch.server.serving.ingress.forwarding import Exchange
-from tests.server.serving.ingress.replicas import HEAD, Held, says
+from tests.server.serving.ingress.replicas import HEAD, Held, says, serve_raw
 from tests.support.cases import cases
 from tests.support.cluster import until
 
 GET = f"GET /team/chat/ HTTP/1.1\r\n{HEAD}\r\n"
 UPGRADE = f"GET /team/chat/ HTTP/1.1\r\n{HEAD}Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
-
-
-async def serve_raw(rig, respond):
-    """An endpoint whose program passes its probes, and runs `respond` after the head of any other request."""
-
-    async def handle(reader, writer):
-        with suppress(OSError, EOFError):
-            if (await reader.readuntil(b"\r\n\r\n")).startswith(b"OPTIONS"):
-                writer.write(b"HTTP/1.1 204 \r\n\r\n")
-            else:
-                await respond(reader, writer)
-        writer.close()
-
-    program = await asyncio.start_server(handle, "127.0.0.1")
-    rig.stack.callback(program.close)
-    endpoint = rig.route(await rig.relay(program.sockets[0].getsockname()[1]))
-    await until(lambda: endpoint.dispatcher.ready)
-    return endpoint
 
 
 def sends(data):

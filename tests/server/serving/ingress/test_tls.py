@@ -9,7 +9,7 @@ import tracemalloc
 import pytest
 from aiohttp import web
 
-from orch.server.api.connections import tls_layer
+from orch.common import tls_layer
 from orch.server.api.connections.tls import Files, open_context
 from tests.server.serving.ingress.replicas import HEAD, Held, says
 from tests.support import certificates

@@ -1,0 +1,25 @@
+"""Keeps the copy of the feature level in a server's data directory current."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from orch.common.storage.level_file import store_level
+from orch.server.server import Server
+
+PERIOD_SECONDS: Final = 1.0
+
+
+async def copy_level(server: Server, directory: Path) -> None:
+    """Runs until cancelled."""
+    stored = 0
+    while True:
+        state = server.state()
+        if state.cluster_id and state.level != stored:
+            with suppress(OSError):  # the replica reports a failed disk
+                await asyncio.to_thread(store_level, directory, state.level)
+                stored = state.level
+        await asyncio.sleep(PERIOD_SECONDS)
