@@ -130,6 +130,10 @@ class KindRecorder:
         creator.wait("complete", timeout=TIMEOUT)
         kept = self._call_kept_worker()
         kept.wait("complete", timeout=TIMEOUT)
+        # Long items make the leader ask for more workers than an array starts with.
+        widened = orch.run_command("sleep", "8", array=range(5), working_dir=self._project, **self._settings)
+        widened.wait("complete", timeout=TIMEOUT)
+        self.jobs["widened array"] = widened.id
         self.jobs |= {"public objects": returned.id, "new files": creator.id, "kept worker": kept.id}
 
     def queue_runs(self):

@@ -132,11 +132,12 @@ def test_the_new_files_of_a_run_are_downloaded(stored, tmp_path):
     assert files_in(tmp_path) == {"logs/deep/copy.txt": "Grüße".encode(), "score.txt": b"1\n2\n3\n"}
 
 
-def test_the_note_and_the_warning_of_a_version_are_read(stored):
+def test_the_note_and_the_warning_of_a_version_are_read(stored, fixtures):
     (noted,) = stored.cluster.data.show("later").versions
     assert (noted.note, noted.meta, noted.inputs[0]) == ("Größe", {"loss": "0.5"}, "corpus@1")
-    (warning,) = stored.cluster.data.show("mixed").versions[0].warnings
-    assert "uploaded" in warning
+    warnings = stored.cluster.data.show("mixed").versions[0].warnings
+    has_uploaded_files = fixtures.name.startswith("0.6.0")  # later releases publish only what the run wrote
+    assert ["uploaded" in warning for warning in warnings] == [True] * has_uploaded_files
 
 
 def test_a_version_that_reuses_a_pack_outlasts_the_first_version(stored, tmp_path):
