@@ -19,7 +19,7 @@ ENV_FILES: Final = "env files, whose variables the run gets"
 _PASSING: Final = "to pass a file's variables to a run, use -env-file FILE"
 _INCLUDING: Final = "to upload a file, use -include FILE or include=[FILE]"
 _NAMES: Final = re.compile(
-    r"\.(env|envrc|secrets?)([-_.].+)?|id_(rsa|dsa|ecdsa|ed25519)([-_.].+)?|[._]netrc"
+    r"\.(env|envrc|flaskenv|secrets?)([-_.].+)?|id_(rsa|dsa|ecdsa|ed25519)([-_.].+)?|[._]netrc"
     r"|\.(npmrc|pypirc|pgpass|my\.cnf|htpasswd|git-credentials|dockercfg|s3cfg|boto|vault-token|databrickscfg)"
     r"|\.(terraformrc|modal\.toml|comet\.config)|rclone\.conf|kaggle\.json|kubeconfig(\.ya?ml)?"
     r"|\.?credentials|(.*[-_.])?(credentials|secrets?)\.(json|toml|ya?ml|ini)|credentials\.tfrc\.json"
@@ -29,7 +29,12 @@ _FIRST: Final = (".", "_", "id_", "credentials", "kubeconfig", "rclone")
 _LAST: Final = (".json", ".toml", ".yaml", ".yml", ".ini")
 """Each of `_NAMES` starts or ends so, which is much faster to test."""
 _SUFFIXES: Final = (".env", ".pem", ".key", ".p12", ".pfx", ".ppk", ".jks", ".keystore", ".kubeconfig")
-_PATHS: Final = ("/.docker/config.json", "/.kube/config", "huggingface/token", "huggingface/stored_tokens")
+_PATHS: Final = (
+    "/.docker/config.json", "/.kube/config", "huggingface/token", "huggingface/stored_tokens", "/.config/gh/hosts.yml",
+    "/.ray/auth_token", "/ray-token",
+)  # fmt: skip
+_COPIES: Final = ("~", ".bak", ".backup", ".old", ".orig", ".new", ".save")
+"""The endings of a file's copies, as editors and people make them."""
 _ENDINGS: Final = (*_SUFFIXES, *_PATHS)
 _PUBLIC: Final = re.compile(
     r"(.*[-_.])?((example|sample|template)([-_.].+)?|(ca|cacert|ca-bundle|chain|fullchain|pub|public)\.pem)"
@@ -41,11 +46,17 @@ _INVITATION_BYTES: Final = 64 << 10
 
 def is_named_like_credentials(path: str) -> bool:
     """`path` has `/` as its separator."""
-    path = "/" + path.lower()
+    path = "/" + path.lower().replace("#", "")  # Emacs saves `#.env#`
+    if path.endswith(_COPIES):
+        path = path.rstrip("~") if path.endswith("~") else path.rpartition(".")[0]
     name = path.rpartition("/")[2]
-    if path.endswith(_ENDINGS) or ((name.startswith(_FIRST) or name.endswith(_LAST)) and _NAMES.fullmatch(name)):
-        return not _PUBLIC.fullmatch(name)
-    return False
+    is_suspect = (
+        path.endswith(_ENDINGS)
+        or "/.ssh/" in path
+        or "/orch/contexts/" in path
+        or ((name.startswith(_FIRST) or name.endswith(_LAST)) and _NAMES.fullmatch(name) is not None)
+    )
+    return is_suspect and not _PUBLIC.fullmatch(name)
 
 
 def untracked(files: Mapping[str, Path]) -> list[str]:

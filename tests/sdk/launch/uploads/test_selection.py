@@ -15,11 +15,14 @@ PRIVATE = [
     ".env", ".env.local", ".envrc", "prod.env", ".npmrc", ".streamlit/secrets.toml", "keys/id_rsa", "id_ed25519_work",
     "tls/server.key", "OWN.PEM", ".aws/credentials", ".docker/config.json", ".kube/config", "gcp-credentials.json",
     "client_secret_1.json", "service-account.json", ".cache/huggingface/token", "_netrc", "kaggle.json", "rclone.conf",
-    "kubeconfig",
+    "kubeconfig", ".ray/auth_token", "ray-token", "ray-token.new", ".config/orch/contexts/dev-4646.token",
+    ".config/orch/contexts/admin/context.json", ".ssh/deploy", ".config/gh/hosts.yml", ".env~", "#.env#",
+    "prod.env.bak", "server.key.old", "secrets.yaml.orig", ".flaskenv",
 ]  # fmt: skip
 PUBLIC = [
     ".env.example", "sample.env", "keys/id_rsa.pub", "ca.pem", "secrets.py", "credentials.py", "config.json", "token",
-    "environment.yml", ".environment", "tokenizer.json",
+    "environment.yml", ".environment", "tokenizer.json", "context.json", ".ssh/deploy.pub", "train.py.bak", "notes~",
+    "ca.pem.bak", "hosts.yml",
 ]  # fmt: skip
 
 
@@ -43,7 +46,7 @@ def test_untracked_credential_files_stay_behind(root):
     tree = survey(root)
     assert (sorted(tree.files), sorted(tree.skipped)) == (sorted(PUBLIC), sorted(PRIVATE))
     (note,) = tree.notes()
-    assert note.startswith("Not uploaded (untracked credential files): .aws/credentials, ")
+    assert note.startswith("Not uploaded (untracked credential files): #.env#, .aws/credentials, ")
     assert "-env-file FILE" in note and "-include FILE" in note
 
 
