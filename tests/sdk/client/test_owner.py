@@ -196,3 +196,14 @@ def test_context_env_prints_the_variables_or_says_why_not(cluster):
     refused = printed(RAY_AUTH_TOKEN_PATH=os.devnull)
     assert (refused.returncode, refused.stdout) == (1, "")
     assert "this account has no token" in refused.stderr
+
+
+def test_context_env_replaces_a_token_that_no_longer_works(cluster):
+    def token_after(earlier):
+        environment = {**os.environ, "ORCH_ADDR": cluster.address, "NOMAD_TOKEN": earlier}
+        printed = subprocess.check_output([BIN / "orch", "context", "env"], env=environment, text=True)
+        return printed.splitlines()[1].removeprefix("export NOMAD_TOKEN=")
+
+    assert token_after(owner_secret("of the last start")) == OWNER
+    valid = Client(cluster.address).put("/v1/acl/bootstrap").data["SecretID"]
+    assert token_after(valid) == valid

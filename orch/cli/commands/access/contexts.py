@@ -72,6 +72,9 @@ def env(call: Call) -> None:
     client = call.client
     with call.trying("Error: cannot find a token"):
         token = client.current_token()
+        if token and token == call.environment.get("NOMAD_TOKEN") and _is_rejected(call):
+            client.token = ""  # this command may have exported the token before `orch dev` restarted
+            token = client.current_token() or token
         if not token and not _is_open(call):
             raise Failure(
                 f"Error: this account has no token for {client.address}. Run this command on a host of the cluster, as "
@@ -90,6 +93,15 @@ def env(call: Call) -> None:
     }
     for name, value in values.items():  # a value that is left from another cluster must not apply to this one
         call.say(f"export NOMAD_{name}={shell_word(value)}" if value or name == "TOKEN" else f"unset NOMAD_{name}")
+
+
+def _is_rejected(call: Call) -> bool:
+    """Whether the cluster has responded that the token is unknown or has expired."""
+    try:
+        call.client.get("/v1/acl/token/self")
+    except OrchError as error:
+        return isinstance(error, Forbidden)
+    return False
 
 
 def _is_open(call: Call) -> bool:
