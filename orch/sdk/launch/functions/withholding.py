@@ -5,7 +5,9 @@ from __future__ import annotations
 import base64
 import json
 import re
+import sys
 from collections.abc import Iterable, Mapping
+from pathlib import Path
 from typing import Final
 
 from orch.sdk.launch.functions.bundle import Bundle
@@ -29,7 +31,8 @@ def withhold(bundle: Bundle, variables: RunVariables, shell: Mapping[str, str]) 
     entries = bundle.entries
     pickles = {name: _content(entries, name) for name in _PICKLES}
     sources = _content(entries, "sources")
-    texts = [text for data in pickles.values() for text in _texts_in(data, sources, variables, shell)]
+    origins = [shell, *_dotenv_files()]
+    texts = [text for data in pickles.values() for text in _texts_in(data, sources, variables, origins)]
     wanted = sorted(
         {*texts, *_smallest(bundle.private)}, key=lambda part: (-len(part), part)
     )  # a part may contain another
@@ -55,15 +58,32 @@ def _content(entries: Files, name: str) -> bytes:
     return content
 
 
-def _texts_in(data: bytes, sources: bytes, variables: RunVariables, shell: Mapping[str, str]) -> list[bytes]:
-    """The values of the shell and of the run's secrets in a pickle, apart from those that the job shows anyway."""
+def _dotenv_files() -> list[dict[str, str]]:
+    """The variables that the script may have read without exporting them, as `dotenv_values` and pydantic do."""
+    if "dotenv" not in sys.modules:
+        return []
+    from orch.sdk.launch.settings.env_files import nearby_variables
+
+    script = getattr(sys.modules.get("__main__"), "__file__", None)
+    files = nearby_variables({Path.cwd(), Path(script or "script").absolute().parent})
+    # The field of a settings class has the variable's name in lower case.
+    return [{**{name.lower(): value for name, value in file.items()}, **file} for file in files]
+
+
+def _texts_in(
+    data: bytes, sources: bytes, variables: RunVariables, origins: Iterable[Mapping[str, str]]
+) -> list[bytes]:
+    """The values of the `origins` and of the run's secrets in a pickle, apart from those that the job shows anyway."""
 
     def is_named(name: str) -> bool:
         word = name.encode(errors="surrogatepass")
         return not describes_process(name) and (word in sources or word in data)
 
-    hidden = {name: value for name, value in shell.items() if str(variables.public.get(name)) != value}
-    found = [shell_values_in(data, hidden, is_named), shell_values_in(data, variables.secrets, lambda _: True)]
+    found = [shell_values_in(data, variables.secrets, lambda _: True)]
+    for origin in origins:
+        shown = {value for name, value in origin.items() if str(variables.public.get(name)) == value}
+        hidden = {name: value for name, value in origin.items() if value not in shown}
+        found.append(shell_values_in(data, hidden, is_named))
     return [value.encode(errors="surrogatepass") for values in found for value in values.values()]
 
 

@@ -1,19 +1,22 @@
-"""Reads the dotenv files of a run with python-dotenv. Only a run with such a file imports this module."""
+"""Reads the dotenv files of a run with python-dotenv. Only a caller that uses such files imports this module."""
 
 from __future__ import annotations
 
 import io
 import logging
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from dotenv import dotenv_values
 from dotenv.parser import Binding, parse_stream
 from dotenv.variables import Atom, Variable, parse_variables
 
 from orch.model.errors import BadRequest
 from orch.sdk.launch.settings.run_inputs import VARIABLE_NAME
 from orch.sdk.launch.transfers import listed
+from orch.sdk.launch.uploads.credentials import is_named_like_credentials
 from orch.task.late_variables import OWN_NAMES, late_reference
 from orch.task.user_text import NotText, decode_text
 
@@ -41,6 +44,19 @@ def read_env_files(paths: Sequence[Path], given: Mapping[str, str], shell: Mappi
         log.warning("Your shell overrides these variables of the env file: %s", listed(replaced))
     values = {name: inherited.get(name, value) for name, value in written.items()}
     return {name: value for name, value in values.items() if value is not None}
+
+
+def nearby_variables(directories: Collection[Path]) -> list[dict[str, str]]:
+    """The variables of each dotenv file in these directories, and of each `.env` above, where python-dotenv looks."""
+    paths = {path for directory in directories for pattern in (".env*", "*.env") for path in directory.glob(pattern)}
+    paths |= {parent / ".env" for directory in directories for parent in directory.parents}
+    found = []
+    for path in sorted(paths):
+        with suppress(PermissionError):  # then the program has not read the file either
+            if is_named_like_credentials(path.name) and path.name != ".envrc" and path.is_file():
+                values = dotenv_values(stream=io.StringIO(path.read_text("utf-8", "replace")))
+                found.append({name: value for name, value in values.items() if value})
+    return found
 
 
 def _resolved(atom: Atom, known: Mapping[str, str | None]) -> str:

@@ -87,6 +87,18 @@ def test_a_value_of_the_environment_arrives_but_is_not_stored(call, source, is_s
     assert hidden.encode() not in done.stored
 
 
+@cases(
+    ("file", "read"),
+    the_default_file=("project/.env", "dotenv_values()"),
+    the_default_file_further_up=(".env", "dotenv_values()"),
+    a_named_file=("project/prod.env", "dotenv_values('prod.env')"),
+)
+def test_a_dotenv_value_in_a_global_of_the_script_is_not_stored(call, tmp_path, file, read):
+    write(tmp_path, {file: "DB_PASSWORD=sesame"})
+    done = call(f"from dotenv import dotenv_values\nX = {read}", is_script=True)
+    assert (done.value, b"sesame" in done.stored) == ({"DB_PASSWORD": "sesame"}, False)
+
+
 def test_a_secret_in_a_global_of_the_script_is_not_stored(call):
     done = call("X = 'emases'[::-1]", is_script=True, secrets={"KEY": "sesame"})
     assert (done.value, b"sesame" in done.stored) == ("sesame", False)
