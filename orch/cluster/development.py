@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import os
 import signal
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -19,7 +19,7 @@ from orch.cluster.dev_ray.own_ray import private_ray, set_ray_environment
 from orch.cluster.ray_job import check_not_joined, environment
 from orch.cluster.shutdown import down
 from orch.cluster.startup import Running, up
-from orch.common.owner import owner_secret, ray_token
+from orch.common.owner import owner_secret, ray_token, read_token
 from orch.common.platform.private_files import write_private
 from orch.config.files import Setting
 from orch.config.files.loader import HOST_VARIABLE
@@ -61,12 +61,13 @@ def dev(
         handlers = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)}
         ray_dir = home / "ray"
         ray_dir.mkdir(0o700)
-        with _shared_secret(settings.http_port), private_ray(ray_dir, {HOST_VARIABLE: ""}) as own:
+        with _shared_secret(settings.http_port) as share, private_ray(ray_dir, {HOST_VARIABLE: ""}) as own:
             try:
                 for number, handler in handlers.items():  # Ray installs handlers that exit at once
                     signal.signal(number, handler)
                 with environment(own.variables), in_this_process():
                     running = up(settings, changes=Changes(flags=address, unset=unset), checks_ray=False)
+                share()  # a start at the same time, which has lost the port, may have replaced the file
                 if own.forks is not None:
                     own.forks.stop_forking()
                 yield running
@@ -75,20 +76,29 @@ def dev(
 
 
 @contextmanager
-def _shared_secret(port: int) -> Iterator[None]:
-    """Let this user's other commands find the owner's secret, since only this process has its Ray's token."""
-    path = dev_file(os.environ, port)
+def _shared_secret(port: int) -> Iterator[Callable[[], None]]:
+    """Let this user's other commands find the owner's secret, since only this process has its Ray's token.
+
+    Yields a function that writes the secret again.
+    """
+    path, secret = dev_file(os.environ, port), owner_secret(ray_token(os.environ))
+
+    def share() -> None:
+        try:
+            write_private(path, secret)
+        except OSError as error:
+            raise UserError(
+                f"cannot store the cluster's token in {path.parent}: {error.strerror}. "
+                "XDG_CONFIG_HOME selects another directory"
+            ) from None
+
+    share()
     try:
-        write_private(path, owner_secret(ray_token(os.environ)))
-    except OSError as error:
-        raise UserError(
-            f"cannot store the cluster's token in {path.parent}: {error.strerror}. "
-            "XDG_CONFIG_HOME selects another directory"
-        ) from None
-    try:
-        yield
+        yield share
     finally:
-        path.unlink(missing_ok=True)
+        with suppress(FileNotFoundError):
+            if read_token(path) == secret:
+                path.unlink()
 
 
 def _for_dev(settings: ClusterSettings, directory: Path) -> ClusterSettings:

@@ -12,6 +12,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 
 import orch
+from orch.cluster.development import _shared_secret
 from orch.common.owner import owner_secret
 from orch.core.operations.acl import UUID, ExchangeOneTimeToken
 from orch.model.errors import Forbidden, OrchError
@@ -95,6 +96,18 @@ def test_the_secret_of_orch_dev_counts_beside_another_token_of_ray(cluster, monk
     path.parent.mkdir(parents=True)
     path.write_text(OWNER)
     assert client.current_token() == OWNER
+
+
+def test_an_orch_dev_that_loses_the_port_leaves_the_secret_of_the_winner(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    path = owner.dev_file(os.environ, 1)
+    monkeypatch.setenv("RAY_AUTH_TOKEN", RAY_TOKEN)
+    with _shared_secret(1) as share:
+        monkeypatch.setenv("RAY_AUTH_TOKEN", "of the loser")
+        with _shared_secret(1):
+            share()
+        assert path.read_text() == OWNER
+    assert not path.exists()
 
 
 def test_a_stranger_can_neither_read_nor_bootstrap_nor_join(cluster, monkeypatch):
