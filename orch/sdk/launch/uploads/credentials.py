@@ -54,6 +54,7 @@ def is_named_like_credentials(path: str) -> bool:
         path.endswith(_ENDINGS)
         or "/.ssh/" in path
         or "/orch/contexts/" in path
+        or "/.local/state/orch/" in path  # the data of `orch dev` has its secrets and their key
         or ((name.startswith(_FIRST) or name.endswith(_LAST)) and _NAMES.fullmatch(name) is not None)
     )
     return is_suspect and not _PUBLIC.fullmatch(name)

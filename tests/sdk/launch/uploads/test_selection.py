@@ -17,7 +17,7 @@ PRIVATE = [
     "client_secret_1.json", "service-account.json", ".cache/huggingface/token", "_netrc", "kaggle.json", "rclone.conf",
     "kubeconfig", ".ray/auth_token", "ray-token", "ray-token.new", ".config/orch/contexts/dev-4646.token",
     ".config/orch/contexts/admin/context.json", ".ssh/deploy", ".config/gh/hosts.yml", ".env~", "#.env#",
-    "prod.env.bak", "server.key.old", "secrets.yaml.orig", ".flaskenv",
+    "prod.env.bak", "server.key.old", "secrets.yaml.orig", ".flaskenv", ".local/state/orch/dev/global-4646/state",
 ]  # fmt: skip
 PUBLIC = [
     ".env.example", "sample.env", "keys/id_rsa.pub", "ca.pem", "secrets.py", "credentials.py", "config.json", "token",
