@@ -54,7 +54,8 @@ def read_json(data: bytes, invalid: str = _INVALID, decoder: json.JSONDecoder | 
         if _ESCAPED_SURROGATE.search(data):
             value = _without_surrogates(value)
     except ValueError as error:
-        raise BadRequest(f"{invalid}: {describe_error(text, error)}") from None
+        unclosed = sum(map(text.count, "[{")) - sum(map(text.count, "]}"))
+        raise BadRequest(_TOO_DEEP if unclosed > MAX_DEPTH else f"{invalid}: {describe_error(text, error)}") from None
     except RecursionError:
         raise BadRequest(_TOO_DEEP) from None
     if len(data) > 2 * MAX_DEPTH:

@@ -50,6 +50,8 @@ def test_numbers_beyond_64_bits_are_floats() -> None:
 def test_deep_documents_are_rejected(depth: int) -> None:
     with pytest.raises(BadRequest, match="nested too deeply"):
         read_json(b"[" * depth + b"]" * depth)
+    with pytest.raises(BadRequest, match="nested too deeply"):
+        read_json(b"[" * depth)
 
 
 def test_a_document_within_the_depth_limit_is_read() -> None:
