@@ -19,13 +19,14 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from orch.common.platform.pidfd import open_process
+
 MIN_RETRANSMISSIONS: Final = 3
 """A connection with fewer tries again within a second."""
 _ESTABLISHED: Final = "01"
 _LISTENING: Final = "0A"
 _NO_RETRANSMISSION: Final = " 00000000 "
 """No other column has this form. A server host has a row for each node, and splitting all rows takes long."""
-_SYS_PIDFD_OPEN: Final = 434
 _SYS_PIDFD_GETFD: Final = 438
 _ABORT_ON_CLOSE: Final = struct.pack("ii", 1, 0)
 
@@ -102,8 +103,7 @@ def _copy_descriptor(pid: int, number: int) -> int:
     if pid == os.getpid():
         return os.dup(number)
     syscall = ctypes.CDLL(None, use_errno=True).syscall
-    if (process := syscall(_SYS_PIDFD_OPEN, pid, 0)) < 0:  # conda's Python lacks `os.pidfd_open`
-        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    process = open_process(pid)
     try:
         if (copy := int(syscall(_SYS_PIDFD_GETFD, process, number, 0))) < 0:
             raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))

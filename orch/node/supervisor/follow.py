@@ -26,6 +26,7 @@ from functools import lru_cache
 from typing import Any, Final, TypedDict
 
 from orch.common.platform import LINUX, sockets
+from orch.common.platform.pidfd import open_process
 
 from .kill import read_control
 from .messages import Exit, Follow
@@ -223,6 +224,8 @@ class Follower:
             data = connection.recv(READ_SIZE)
             if not data:
                 return
+            if live and self._process >= 0 and not self._goes_on():
+                raise Ended  # podman omits lines at random from here on, and the count of seen lines would be wrong
             buffer += data
 
     def _find_process(self) -> None:
@@ -231,11 +234,10 @@ class Follower:
         state = self._inspect()
         if self._has_ended:
             return
-        # Outside Linux containers run in a virtual machine, and conda's Python lacks the call.
-        if sys.platform == "linux" and LINUX and hasattr(os, "pidfd_open"):
+        if LINUX:  # elsewhere, containers run in a virtual machine
             pid = int(state.get("Pid") or 0)
             try:
-                self._process = os.pidfd_open(pid)
+                self._process = open_process(pid)
                 if self._container.encode() not in read_control(f"/proc/{pid}/cgroup"):
                     self._let_process_go()
             except OSError:  # the process just exited, or is on another host: ask the daemon
