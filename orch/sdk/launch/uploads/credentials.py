@@ -23,12 +23,24 @@ _NAMES: Final = re.compile(
     r"|\.(npmrc|pypirc|pgpass|my\.cnf|htpasswd|git-credentials|dockercfg|s3cfg|boto|vault-token|databrickscfg)"
     r"|\.(terraformrc|modal\.toml|comet\.config)|rclone\.conf|kaggle\.json|kubeconfig(\.ya?ml)?"
     r"|\.?credentials|(.*[-_.])?(credentials|secrets?)\.(json|toml|ya?ml|ini)|credentials\.tfrc\.json"
-    r"|(service[-_]?account|client_secret).*\.json"
+    r"|(service[-_]?account|client_secret).*\.json|token\.json"
 )
 _FIRST: Final = (".", "_", "id_", "credentials", "kubeconfig", "rclone")
 _LAST: Final = (".json", ".toml", ".yaml", ".yml", ".ini")
 """Each of `_NAMES` starts or ends so, which is much faster to test."""
-_SUFFIXES: Final = (".env", ".pem", ".key", ".p12", ".pfx", ".ppk", ".jks", ".keystore", ".kubeconfig")
+_SUFFIXES: Final = (
+    ".env",
+    ".pem",
+    ".key",
+    ".p12",
+    ".pfx",
+    ".ppk",
+    ".jks",
+    ".keystore",
+    ".kubeconfig",
+    ".tfstate",
+    ".tfvars",
+)
 _PATHS: Final = (
     "/.docker/config.json", "/.kube/config", "huggingface/token", "huggingface/stored_tokens", "/.config/gh/hosts.yml",
     "/.ray/auth_token", "/ray-token",

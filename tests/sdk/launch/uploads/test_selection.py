@@ -15,6 +15,7 @@ PRIVATE = [
     ".env", ".env.local", ".envrc", "prod.env", ".npmrc", ".streamlit/secrets.toml", "keys/id_rsa", "id_ed25519_work",
     "tls/server.key", "OWN.PEM", ".aws/credentials", ".docker/config.json", ".kube/config", "gcp-credentials.json",
     "client_secret_1.json", "service-account.json", ".cache/huggingface/token", "_netrc", "kaggle.json", "rclone.conf",
+    "token.json", "terraform.tfstate", "terraform.tfstate.backup", "prod.tfvars",
     "kubeconfig", ".ray/auth_token", "ray-token", "ray-token.new", ".config/orch/contexts/dev-4646.token",
     ".config/orch/contexts/admin/context.json", ".ssh/deploy", ".config/gh/hosts.yml", ".env~", "#.env#",
     "prod.env.bak", "server.key.old", "secrets.yaml.orig", ".flaskenv", ".local/state/orch/dev/global-4646/state",
