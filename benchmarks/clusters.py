@@ -18,6 +18,7 @@ import psutil
 
 from benchmarks.support import note, progress
 from orch import cluster
+from orch.common.platform.derived_certificates import tls_variables
 from orch.config.settings.records import ClusterSettings, FakeNodeSettings
 from orch.model.errors import OrchError
 from orch.model.values import MILLISECOND
@@ -99,6 +100,8 @@ def orch_up(*flags: str, servers: int, fake_nodes: int, batch_seconds: int) -> I
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with tempfile.TemporaryDirectory(prefix="r", dir="/tmp") as directory:
         ray, port = RayCluster(Path(directory), hosts=servers), free_port()
+        token = ray.environment["RAY_AUTH_TOKEN"].encode()
+        ray.environment |= tls_variables(token, Path(directory), [ray.host_address])  # as `orch ray-env` does
         try:
             for number in range(servers):
                 ray.start(f"h{number + 1}")

@@ -87,7 +87,8 @@ def backend() -> Iterator[Backend]:
         trust = ssl.create_default_context(cafile=certificates.client_tls(directory).ca)
         try:
             with started([*net.inside(HOST), sys.executable, "-P", serving_program.__file__], "listening"):
-                target = Target(address, RELAY_PORT, os.urandom(2 * wire.HALF))
+                # For the ingress, another loopback address is another host, to which it speaks TLS.
+                target = Target("127.0.0.2", RELAY_PORT, os.urandom(2 * wire.HALF), has_tls=True)
                 in_namespace(net.path(HOST), lambda: _start_relay(target, directory))
                 yield Backend(net, directory, trust, target, *processes(net, HOST, RELAY))
         finally:
