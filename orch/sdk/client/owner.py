@@ -77,7 +77,7 @@ def proven_secret(connection: http.client.HTTPConnection, prefix: str) -> str:
 
 def _is_trusted(address: str, port: int, holder: int) -> bool:
     """Another account's listener could pass on the proof of a real server. Only Linux names a listener's account."""
-    if not LINUX:
+    if sys.platform != "linux" or not LINUX:
         return ":" not in address  # `localhost` may resolve to ::1 first, where orch leaves the port free
     accounts = set(listening_accounts(address, port))
     return bool(accounts) and accounts <= {0, os.geteuid(), holder}

@@ -39,8 +39,7 @@ def test_a_served_program_responds_to_a_token_until_that_token_is_revoked(member
     shutil.copy(PROGRAM, "app.py")
     served = member(f"{SERVE} -check /health app.py")
     url = served.out.strip()
-    assert "TOKEN=$(orch endpoint token chat)" in served.err
-    assert f'curl -H "Authorization: Bearer $TOKEN" {url}/health' in served.err
+    assert f'curl -H "Authorization: Bearer $(orch endpoint token chat)" {url}/health' in served.err
     # Until the ingress reports on the replica, the state is that of its node. The first report may still say 0.
     reports = world.parts.server.endpoints.reports
     wait_until(lambda: reports[1].ready.get(f"/{member.namespace}/chat") == 1)
@@ -149,7 +148,13 @@ def test_the_program_gets_all_words(run, monkeypatch, line, program):
 @cases(
     "flags, tokens, status, warnings",
     no_acls=((), (), {}, ""),
-    a_token_that_exists=((), ("app",), {"NeedsToken": True}, ""),
+    a_token_that_exists=(
+        (),
+        ("app",),
+        {"NeedsToken": True},
+        "Callers need a token. This call creates one:\n"
+        '  curl -H "Authorization: Bearer $(orch endpoint token chat)" http://chat/\n',
+    ),
     a_problem=((), (), {"Problems": ["no room"]}, "Warning: no room\n"),
     a_problem_of_a_release_that_has_just_begun=(("-detach",), (), {"Problems": ["no room"]}, ""),
 )

@@ -27,7 +27,7 @@ def _rights(text: str) -> ACL:
 
 def test_every_state_read_method_has_a_visibility_rule() -> None:
     """A new read method must declare which tokens may see its records."""
-    without_records = {"index", "level", "rule", "old_rules"}
+    without_records = {"had_tls_at", "index", "level", "rule", "old_rules"}
     methods = {name for name in dir(Snapshot) if not name.startswith(("_", "acl_"))} - without_records
     assert methods - PLAIN == {*ONE, *MANY, *OF_JOB, *JOB_KEYS}
 
