@@ -17,6 +17,7 @@ from orch.config.files.layers import AUTO
 from orch.config.settings.address_templates import resolve_address
 from orch.model.errors import UserError
 from orch.model.options.kinds import DURATION, is_true
+from orch.model.util.addresses import is_ip_address
 from orch.model.values import SECOND
 
 MIN_TOKEN_LENGTH: Final = 16
@@ -117,7 +118,7 @@ def parse_address(text: str, default_port: int) -> Address:
     """Read `HOST`, `HOST:PORT`, an IPv6 address or `[IPV6]:PORT`. Raises: UserError."""
     if reason := unsupported_join(text):
         raise UserError(reason)
-    if _is_ip(text):
+    if is_ip_address(text):
         return text, default_port
     found = re.fullmatch(
         r"(?:\[([0-9a-fA-F:.]+)\]|([\w-]{1,63}(?:\.[\w-]{1,63})*\.?))(?::([0-9]{1,5}))?", text, re.ASCII
@@ -126,14 +127,6 @@ def parse_address(text: str, default_port: int) -> Address:
         raise UserError(f"cannot join {text!r}: write a host name or IP address, with an optional port")
     port = int(found[3] or default_port)
     return found[1] or found[2], default_port if port == NOMAD_RPC_PORT else port
-
-
-def _is_ip(text: str) -> bool:
-    try:
-        ipaddress.ip_address(text)
-    except ValueError:
-        return False
-    return True
 
 
 def stored_names(data_dir: Path) -> set[str]:

@@ -16,6 +16,7 @@ from typing import Final
 import psutil
 
 from orch.common.platform.private_files import write_private
+from orch.model.util.addresses import is_ip_address
 
 DIRECTORY: Final = "orch-tls"
 SWITCH: Final = "RAY_USE_TLS"
@@ -69,7 +70,7 @@ def _issue(token: bytes, subjects: list[str]) -> tuple[str, str, str]:
     from orch.common.platform.certificates import KeyPair, derived_key, issue, public_key_of
 
     ca, key = KeyPair(ca_certificate(token), derived_key(token, b"orch Ray CA")), derived_key(token, b"orch Ray host")
-    addresses = list(filter(_is_address, subjects))
+    addresses = list(filter(is_ip_address, subjects))
     names = ["orch-ray-host", *(name for name in subjects if name not in addresses)]
     return ca.certificate, key, issue(ca, public_key_of(key), names, VALIDITY, addresses=addresses, is_server=True)
 
@@ -85,12 +86,4 @@ def _digest(data: bytes) -> str:
 def _own_addresses() -> set[str]:
     """Link-local addresses are left out: they come and go with each container."""
     found = {one.address for interface in psutil.net_if_addrs().values() for one in interface}
-    return {text for text in filter(_is_address, found) if not ipaddress.ip_address(text).is_link_local}
-
-
-def _is_address(text: str) -> bool:
-    try:
-        ipaddress.ip_address(text)
-    except ValueError:
-        return False
-    return True
+    return {text for text in filter(is_ip_address, found) if not ipaddress.ip_address(text).is_link_local}

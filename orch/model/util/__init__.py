@@ -1,1 +1,1 @@
-"""Small pure helpers that know nothing of jobs or nodes: backoff, globs, sizes, a cache and a timer heap."""
+"""Small pure helpers that know nothing of jobs or nodes: addresses, backoff, globs, sizes, a cache and a timer heap."""

@@ -8,6 +8,8 @@ from urllib.parse import urlsplit
 
 from aiohttp import web
 
+from orch.model.util.addresses import is_ip_address
+
 
 def is_foreign(request: web.BaseRequest) -> bool:
     """Whether the browser's headers show a page of another origin."""
@@ -26,18 +28,10 @@ def public_host(request: web.BaseRequest) -> str:
 @lru_cache
 def _public_name(authority: str) -> str:
     host = "" if authority.startswith("[") else authority.partition(":")[0].rstrip(".").lower()
-    return host if "." in host and not _is_address(host) and not host.endswith(".localhost") else ""
-
-
-def _is_address(host: str) -> bool:
-    try:
-        ip_address(host)
-    except ValueError:
-        return False
-    return True
+    return host if "." in host and not is_ip_address(host) and not host.endswith(".localhost") else ""
 
 
 @lru_cache
 def is_loopback(address: str) -> bool:
     """Whether only this host can reach a listener with this address."""
-    return ip_address(address).is_loopback if _is_address(address) else address == "localhost"
+    return ip_address(address).is_loopback if is_ip_address(address) else address == "localhost"
