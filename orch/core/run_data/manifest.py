@@ -7,8 +7,8 @@ be UTF-8. A manifest comes from a user or a task, so `decode` checks all of it.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from enum import IntEnum
-from typing import Final, TypeAlias
+from enum import IntEnum, StrEnum
+from typing import Final, NamedTuple, TypeAlias
 
 import msgspec
 from msgspec.structs import replace
@@ -34,6 +34,27 @@ class Kind(IntEnum):
     FILE = 0
     DIRECTORY = 1
     SYMLINK = 2
+
+
+class Role(StrEnum):
+    """What a stored tree is to its owner."""
+
+    UPLOAD = "upload"
+    """What a client has sent: the code of a run, or a version of named data."""
+    CHECKPOINT = "checkpoint"
+    OUTPUTS = "outputs"
+    """The declared outputs. A run that declares none has all its new and changed files in this role."""
+    CHANGES = "changes"
+    """The other new and changed files of a run that declares outputs."""
+    ITEM = "item"
+    """The outputs of an array's items or a map's calls, each below its index."""
+
+
+class NotStored(NamedTuple):
+    """Some `paths` of the `total` files that a run has created, changed or deleted only on its node."""
+
+    paths: tuple[bytes, ...]
+    total: int
 
 
 class Entry(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True, gc=False):
@@ -92,6 +113,42 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the program declares its saves."""
     awaited: Awaited = ()
     """Of suspect files: what a new save replaces."""
+    has_only_published: bool = False
+    """Whether `outputs` are the published paths of a run that declares no outputs."""
+
+    @property
+    def keeps_all(self) -> bool:
+        """Whether the run declares no outputs, so that all its new and changed files are outputs."""
+        return self.has_only_published or not self.outputs
+
+    def files(self, role: Role) -> list[Entry]:
+        """The tree of a role: what the run wrote there, and what is still as uploaded."""
+        return [*self.written(role), *entries_below(self.unchanged, self._roots(role))]
+
+    def written(self, role: Role) -> list[Entry]:
+        """The part of `files` that the owner wrote."""
+        if role in (Role.UPLOAD, Role.ITEM):
+            return list(self.entries)
+        role_of_others = Role.OUTPUTS if self.keeps_all else Role.CHANGES
+        return [*self.below(self._roots(role)), *(self.edited if role is role_of_others else ())]
+
+    def deleted(self, role: Role) -> list[Entry]:
+        """The uploaded or restored entries that the run has deleted in a role's tree."""
+        return entries_below(self.removed, self._roots(role))
+
+    def _roots(self, role: Role) -> tuple[bytes, ...]:
+        if role is Role.CHECKPOINT and self.checkpoint:
+            return (self.checkpoint,)
+        return self.outputs if role is Role.OUTPUTS else ()
+
+    @property
+    def not_stored(self) -> NotStored:
+        return NotStored((*self.left, *self.unstored), self.left_count + self.unstored_count)
+
+    def without_checkpoint(self) -> Manifest:
+        """The results of a generation: its outputs and its changes."""
+        unchanged = tuple(entries_below(self.unchanged, self.outputs))
+        return replace(self, entries=tuple(self.below(self.outputs)), unchanged=unchanged, checkpoint=b"")
 
     @property
     def stored_entries(self) -> tuple[Entry, ...]:

@@ -8,6 +8,7 @@ from orch.core.run_data.manifest import (
     Entry,
     Kind,
     Manifest,
+    Role,
     conflicting,
     contested,
     decode,
@@ -141,3 +142,34 @@ def test_ranks_conflict_unless_they_have_opened_a_restored_database(creator):
         Manifest(entries=tuple(Entry(path, digest=text, creator=creator) for path in paths)) for text in (b"a", b"b")
     ]
     assert conflicting(ranks) == list(paths[2:] if creator else paths)
+
+
+def paths_by_role(read):
+    return {role: [entry.path for entry in read(role)] for role in (Role.CHECKPOINT, Role.OUTPUTS, Role.CHANGES)}
+
+
+def test_each_file_of_a_generation_has_a_role():
+    generation = Manifest(
+        checkpoint=b"c",
+        outputs=(b"out",),
+        entries=(Entry(b"c/step"), Entry(b"out/score")),
+        unchanged=(Entry(b"c/base"), Entry(b"out/readme")),
+        removed=(Entry(b"out/old"),),
+        edited=(Entry(b"plot"),),
+    )
+    assert paths_by_role(generation.files) == {
+        "checkpoint": [b"c/step", b"c/base"],
+        "outputs": [b"out/score", b"out/readme"],
+        "changes": [b"plot"],
+    }
+    assert paths_by_role(generation.written)[Role.OUTPUTS] == [b"out/score"]
+    assert paths_by_role(generation.deleted) == {"checkpoint": [], "outputs": [b"out/old"], "changes": []}
+    results = generation.without_checkpoint()
+    assert paths_by_role(results.files) == paths_by_role(generation.files) | {"checkpoint": []}
+
+
+def test_without_declared_outputs_all_new_and_changed_files_are_outputs():
+    plain = Manifest(edited=(Entry(b"plot"),))
+    assert paths_by_role(plain.files) == {"checkpoint": [], "outputs": [b"plot"], "changes": []}
+    publishing = Manifest(entries=(Entry(b"m"),), outputs=(b"m",), has_only_published=True, edited=plain.edited)
+    assert paths_by_role(publishing.files) == {"checkpoint": [], "outputs": [b"m", b"plot"], "changes": []}
