@@ -11,7 +11,7 @@ import pytest
 import orch
 from orch.common.run_data.packing import Packer
 from orch.core.state.run_data import stored
-from orch.model.run_data.named_data import UPLOAD_PREFIX
+from orch.model.run_data.owners import UploadOwner
 from orch.sdk.launch.uploads import data_upload
 from orch.sdk.launch.uploads.data_upload import DataUpload
 
@@ -39,7 +39,7 @@ def test_an_addition_keeps_what_was_added_meanwhile_unless_its_base_has_a_number
     assert (team.read("corpus"), version.ref) == (expected, "corpus@3")
     assert version.inputs == ("corpus@2" if base == "corpus" else base,)
     records = world.cluster.read(lambda state: list(stored.records(state).values()))
-    assert not [one for one in records if one.namespace == team.name and one.job_id.startswith(UPLOAD_PREFIX)]
+    assert not [one for one in records if one.namespace == team.name and isinstance(one.owned_by, UploadOwner)]
 
 
 def test_concurrent_additions_lose_nothing(team):

@@ -14,7 +14,7 @@ from orch.core.run_data.data_trees import tree_entries
 from orch.core.run_data.manifest import Entry, Manifest, chunks_of
 from orch.core.state.run_data import stored
 from orch.model.errors import StorageError
-from orch.model.run_data.named_data import UPLOAD_PREFIX
+from orch.model.run_data.owners import UploadOwner, key_of
 from orch.model.util.sizes import MIB
 from orch.node.run_data.tasks import input_room
 from orch.sdk.client.sync_client import Client
@@ -33,7 +33,7 @@ def stored_bytes(team):
 
 def stored_entries(team, ref):
     client = team.cluster.client
-    with open_store(client, (team.name, UPLOAD_PREFIX), 10) as remote:
+    with open_store(client, (team.name, key_of(UploadOwner(upload_id=""))), 10) as remote:
         return tree_entries(read_files(remote, own_manifests(client, ref)))
 
 

@@ -12,7 +12,7 @@ from orch.common.run_data.remote import Remote
 from orch.common.run_data.transfer import Sender
 from orch.model.errors import BadRequest, ChunksMissing, DataLost, Forbidden, NotFound, OrchError
 from orch.model.run_data.data_refs import LIST_ADVICE, DataRef
-from orch.model.run_data.named_data import UPLOAD_PREFIX
+from orch.model.run_data.owners import UploadOwner, key_of
 from orch.sdk.data import bucket_import, named_data
 from orch.sdk.jobs import pinned_inputs
 from orch.sdk.launch.downloads import versions
@@ -208,7 +208,7 @@ def test_the_upload_of_a_rejected_version_is_removed(space, tmp_path, monkeypatc
     monkeypatch.setattr(named_data.api, "put_data_name", raising(error))
     with pytest.raises(type(error)):
         space.cluster.data.put("corpus", tmp_path)
-    owner = (space.name, UPLOAD_PREFIX + "0" * 32, 0)
+    owner = (space.name, key_of(UploadOwner(upload_id="0" * 32)), 0)
     assert space.world.cluster.read(lambda state: bool(list(state.data_records(owner)))) == remains
 
 

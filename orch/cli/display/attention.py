@@ -10,7 +10,7 @@ from orch.cli.command import Call
 from orch.cli.display.quarantine import faults_of, summary_of
 from orch.cli.display.render import age, short, size, wrapped
 from orch.model import responses
-from orch.model.run_data.named_data import OWNER_PREFIX
+from orch.model.run_data.owners import VersionOwner, owner_in
 from orch.sdk.client import api
 from orch.task.pasting import shell_word
 
@@ -142,7 +142,7 @@ def _store_problems(health: responses.RunDataHealth) -> Iterator[Item]:
 
 def _lost_data(loss: responses.LostRecord) -> Item:
     owner = loss["JobID"] or f"namespace {loss['Namespace']}"
-    kind = "files" if owner.startswith(OWNER_PREFIX) else LOST_DATA.get(loss["Kind"], loss["Kind"])
+    kind = "files" if isinstance(owner_in(owner), VersionOwner) else LOST_DATA.get(loss["Kind"], loss["Kind"])
     text = f"{owner} has lost {size(loss['MissingBytes'])} of its {kind}"
     return Item(text, ("operator", "backup", "restore", "-h"))
 

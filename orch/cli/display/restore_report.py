@@ -12,7 +12,7 @@ from orch.cli.command import Call
 from orch.cli.display.render import go_duration, size
 from orch.core.run_data.protocol import LostRecord, RestorePreview
 from orch.core.run_data.rules import lost_records
-from orch.model.run_data.named_data import OWNER_PREFIX
+from orch.model.run_data.owners import VersionOwner, owner_in
 from orch.model.run_data.stored import CHUNKS, RECORDS
 from orch.sdk.client import api
 
@@ -52,7 +52,7 @@ def warn_of_missing(call: Call, losses: Iterable[LostRecord]) -> None:
     kinds: defaultdict[str, set[str]] = defaultdict(set)
     for loss in losses:
         kinds[_job(loss.namespace, loss.job_id)].add(
-            "its files" if loss.job_id.startswith(OWNER_PREFIX) else KINDS[loss.kind]
+            "its files" if isinstance(owner_in(loss.job_id), VersionOwner) else KINDS[loss.kind]
         )
     for job in sorted(kinds):
         call.warn(f"Run data is missing for {job}: {'; '.join(sorted(kinds[job]))}")
@@ -81,7 +81,7 @@ def warn_of_store(call: Call, plan: RestorePreview) -> None:
 
 
 def _job(namespace: str, job_id: str) -> str:
-    if job_id.startswith(OWNER_PREFIX):
-        return f"{job_id} in namespace {namespace!r}"
+    if isinstance(owner := owner_in(job_id), VersionOwner):
+        return f"data {owner.label} in namespace {namespace!r}"
     name = f"job {job_id!r}" if job_id else "job history"
     return f"{name} in namespace {namespace!r}"

@@ -16,13 +16,13 @@ from orch.model.errors import BadRequest, Conflict, short_list
 from orch.model.responses.write_responses import WriteResponse
 from orch.model.run_data.data_refs import DataRef, check_name, check_tag
 from orch.model.run_data.named_data import (
-    UPLOAD_PREFIX,
     DataNoteUpdate,
     DataShareUpdate,
     DataTagUpdate,
     DataVersionCreate,
     DataVersionsDelete,
 )
+from orch.model.run_data.owners import UploadOwner, key_of
 from orch.model.runs.kinds import commit_of
 from orch.task.pasting import shell_word
 
@@ -65,7 +65,7 @@ class CreateDataVersion(Operation[ResultResponse]):
         command = DataVersionCreate(
             namespace=self.namespace,
             name=self.name,
-            upload=UPLOAD_PREFIX + self.upload,
+            upload=key_of(UploadOwner(upload_id=self.upload)),
             owner=owner_of(snapshot, self.namespace, self.submitter),
             time=context.now,
         )

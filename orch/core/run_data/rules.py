@@ -22,7 +22,8 @@ from orch.core.state.snapshot import Snapshot
 from orch.model.allocs.alloc import LOST, Allocation
 from orch.model.errors import BadRequest, Conflict, NotFound
 from orch.model.jobs.job import SYSBATCH, SYSTEM
-from orch.model.jobs.job_history import DIRECTORY, JobHistory
+from orch.model.jobs.job_history import JobHistory
+from orch.model.run_data.owners import HISTORY_OWNER
 from orch.model.run_data.segments import STRIDE, Segment, Use
 from orch.model.run_data.spans import masks_in
 from orch.model.run_data.stored import (
@@ -217,7 +218,7 @@ def _deadlines_of_orphans(
     evicted_jobs = {history.key for history in histories if not history.output_bytes}
     deadlines = []
     for record in records:
-        if record.job_id == DIRECTORY:  # a piece of history
+        if record.owned_by == HISTORY_OWNER:  # a piece of history
             if record.name not in listed_pieces:
                 deadlines.append((record.key, record.clock + UNLISTED_SECONDS))
         elif record.is_history and record.owner in evicted_jobs:  # copied back from the archive
@@ -282,7 +283,7 @@ def lost_records(
         size += sum(lost_bytes(segment_id, mask) for segment_id, mask in masks_in(record.spans).items())
         if not size:
             continue
-        if record.job_id == DIRECTORY:
+        if record.owned_by == HISTORY_OWNER:
             loss = LostRecord(namespace=record.namespace, job_id="", kind="history", missing_bytes=size)
         else:
             loss = LostRecord(namespace=record.namespace, job_id=record.job_id, kind=record.kind, missing_bytes=size)

@@ -11,7 +11,7 @@ from orch.core.state.workloads.status import BIN, job_status
 from orch.model.allocs import alloc as allocs
 from orch.model.allocs.alloc import Allocation
 from orch.model.jobs.history import GroupSummary
-from orch.model.run_data.named_data import OWNER_PREFIX
+from orch.model.run_data.owners import VersionOwner
 from orch.model.run_data.segments import LAYOUTS, STRIDE, Place, Use
 from orch.model.run_data.spans import places_of
 from orch.model.run_data.stored import GARBAGE, Chunk
@@ -72,7 +72,7 @@ def check_names(view: Snapshot) -> None:
         assert {number for _, number in name.tags} <= set(name.numbers), f"a tag of {key} names no version"
         listed.update((*key, number) for number in name.numbers)
     assert listed == named_data.versions(view).keys(), "the names do not list exactly the versions"
-    owners = {record.owner for record in stored.records(view).values() if record.job_id.startswith(OWNER_PREFIX)}
+    owners = {record.owner for record in stored.records(view).values() if isinstance(record.owned_by, VersionOwner)}
     needed = {version.records_owner for version in named_data.versions(view).values()}
     assert owners == needed, f"{owners ^ needed} have either a version or records, but not both"
 

@@ -20,8 +20,6 @@ from orch.model.values import DAY, MINUTE
 
 HISTORY: Final = "job_history"
 """The table of the index."""
-DIRECTORY: Final = "\x00history"
-"""Owns a namespace's pieces in the run data store. No job can have this ID."""
 SHORT_ID: Final = 13
 """The index has this many characters of each allocation's ID."""
 HOLD: Final = MINUTE

@@ -1,7 +1,7 @@
 """What the replicated state says about named data.
 
-The files of a version are ordinary records of run data. Their owner looks like a job whose ID has a space, which no job
-can have, so reference counts, quotas, repair and backups treat a version like any other data.
+The files of a version are ordinary records of run data (`owners.py`), so reference counts, quotas, repair and backups
+treat a version like any other data.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ from typing import Final
 
 from orch.model.command_base import Command
 from orch.model.record import Record
+from orch.model.run_data.owners import VersionOwner, key_of
 from orch.model.run_data.stored import Owner
 
 NAMES: Final = "data_names"
@@ -18,10 +19,6 @@ VERSIONS: Final = "data_versions"
 PUBLICATIONS: Final = "data_publications"
 READING_JOBS: Final = "data_reading_jobs"
 INPUT_WAITS: Final = "data_input_waits"
-
-OWNER_PREFIX: Final = "data "
-UPLOAD_PREFIX: Final = "upload "
-"""Starts the job ID under which a client commits the files of a new version."""
 
 
 class DataName(Record):
@@ -66,7 +63,7 @@ class DataVersion(Record):
 
     @property
     def records_owner(self) -> Owner:
-        return self.namespace, OWNER_PREFIX + self.label, self.create_index
+        return self.namespace, key_of(VersionOwner(name=self.name, number=self.number)), self.create_index
 
 
 class Publication(Record):
@@ -119,7 +116,7 @@ def items_writer(job_version: int) -> str:
 
 
 class DataVersionCreate(Command):
-    """Make the upload of the unregistered job `upload` the next version of a name.
+    """Make an upload the next version of a name. `upload` is the key of its `UploadOwner`.
 
     `job_id`, `commit` and `inputs` are the origin of an upload that has the files of a run or of another version.
     With `follows`, the command fails unless that is the number of the name's newest version.

@@ -12,6 +12,7 @@ from typing import Final, Literal, TypeAlias
 
 from orch.model.command_base import Command
 from orch.model.record import Record
+from orch.model.run_data.owners import DataOwner, owner_in
 
 RECORDS: Final = "data_records"
 CHUNKS: Final = "data_chunks"
@@ -32,7 +33,7 @@ FINAL_NUMBER: Final = (1 << 53) - 1
 JobKey: TypeAlias = tuple[str, str]
 """A namespace and a job ID."""
 Owner: TypeAlias = tuple[str, str, int]
-"""A job's namespace, ID and create index. The index is 0 until the job is registered."""
+"""A namespace, an owner's key (`owners.py`) and the owner's create index, which is 0 until a job is registered."""
 RecordKey: TypeAlias = tuple[str, str, int, str]
 ChunkKey: TypeAlias = tuple[str, bytes]
 """A space and a digest. A space holds the chunks of one namespace, and is not shared with a later namesake."""
@@ -164,6 +165,10 @@ class DataRecord(Record):
     @property
     def owner(self) -> Owner:
         return self.namespace, self.job_id, self.job_index
+
+    @property
+    def owned_by(self) -> DataOwner:
+        return owner_in(self.job_id)
 
     @property
     def key(self) -> RecordKey:

@@ -22,7 +22,7 @@ from orch.core.run_data.manifest import Entry, Kind
 from orch.model.errors import BadRequest, Conflict, NotFound, OrchError, UserError
 from orch.model.run_data.data_info import DataInfo, DataVersionInfo
 from orch.model.run_data.data_refs import DataRef, OutputRef, check_name, parse_source
-from orch.model.run_data.named_data import UPLOAD_PREFIX
+from orch.model.run_data.owners import UploadOwner, key_of
 from orch.sdk.client import api
 from orch.sdk.client.sync_client import Client
 from orch.sdk.launch.downloads.checkout import decoded
@@ -111,7 +111,9 @@ class NamedData:
                 if pinned:
                     with self._open(pinned) as (_, ranks):
                         files.set_base(map(_as_new, tree_entries(ranks)))
-                files.store(client, (namespace, UPLOAD_PREFIX + upload), partial(packed_files, client, name))
+                files.store(
+                    client, (namespace, key_of(UploadOwner(upload_id=upload))), partial(packed_files, client, name)
+                )
                 try:
                     request = api.put_data_name(name, {"Upload": upload, "Base": pinned, **origin})
                     return msgspec.convert(request.send(client), DataVersionInfo)
@@ -123,7 +125,7 @@ class NamedData:
         finally:
             for upload in rejected:
                 with suppress(OrchError):  # the servers let such an upload expire
-                    api.delete_blobs(namespace=namespace, job=UPLOAD_PREFIX + upload).send(client)
+                    api.delete_blobs(namespace=namespace, job=key_of(UploadOwner(upload_id=upload))).send(client)
 
     def _pinned_base(self, base: str) -> str:
         ref = self.show(base).versions[0].ref
@@ -222,7 +224,9 @@ class NamedData:
             shared = SharedVersion(client, ref)
             yield shared, [shared.manifest]
             return
-        with open_store(client, (client.namespace or "default", UPLOAD_PREFIX), OUTAGE_SECONDS) as remote:
+        with open_store(
+            client, (client.namespace or "default", key_of(UploadOwner(upload_id=""))), OUTAGE_SECONDS
+        ) as remote:
             ranks = read_files(remote, own_manifests(client, ref))
             if warning := contest_warning(ref, ranks):
                 log.warning("%s", warning)

@@ -20,8 +20,9 @@ from orch.core.state.workloads.job_history import has_generations
 from orch.formats.run_data import collected
 from orch.model.encoding.codec import pack, unpack
 from orch.model.errors import DataLost, NotFound, Unavailable
-from orch.model.jobs.job_history import DIRECTORY, HistoryKey, JobHistory, LogTail, why_evicted
+from orch.model.jobs.job_history import HistoryKey, JobHistory, LogTail, why_evicted
 from orch.model.record import Record
+from orch.model.run_data.owners import HISTORY_OWNER, key_of
 from orch.model.run_data.stored import DIGEST_BYTES, Content, DataRecord, split_digests
 from orch.server.history.pieces import OpenLog, Pieces
 
@@ -91,7 +92,9 @@ class ArchivedJob:
         if content is None:
             return False
         record = DataRecord(name=f"log-{self._backend.ids()}", content=content)  # not in the index, so soon deleted
-        await self._store.ask(protocol.COMMIT, protocol.Commit(job=(self._row.namespace, DIRECTORY), records=(record,)))
+        await self._store.ask(
+            protocol.COMMIT, protocol.Commit(job=(self._row.namespace, key_of(HISTORY_OWNER)), records=(record,))
+        )
         await self._put_chunks(record.digests)
         await self._put_listing(f"{self._pieces.log_path(self._row, tail)}.blob", content)
         return True

@@ -19,7 +19,7 @@ from orch.core.state.run_data.stored import space_of
 from orch.core.watchers.results import HistoryPolicy
 from orch.model.encoding.codec import pack, unpack
 from orch.model.errors import DataLost, NotFound, OrchError, StorageError, SystemFailure
-from orch.model.jobs.job_history import DIRECTORY, FinalRecord, HistoryPiece, JobHistory, LogTail, piece_name
+from orch.model.jobs.job_history import FinalRecord, HistoryPiece, JobHistory, LogTail, piece_name
 from orch.model.method import Method, Q, R
 from orch.model.nodes.node import DOWN
 from orch.model.options.server import (
@@ -31,6 +31,7 @@ from orch.model.options.server import (
     HISTORY_MAX_MB,
     HISTORY_RETENTION,
 )
+from orch.model.run_data.owners import HISTORY_OWNER, key_of
 from orch.server.history.archive_owner import ArchiveOwner
 from orch.server.history.backend import Backend
 
@@ -91,7 +92,11 @@ class Pieces:
     async def stored(self, row: JobHistory, piece: HistoryPiece) -> bytes | None:
         """The piece as the servers or a node store it; None if neither does. Raises: DataLost, SystemFailure."""
         await self.backend.run_data.catch_up()
-        data = await self.backend.run_data.read((row.namespace, DIRECTORY, 0), piece.name) if piece.size else None
+        data = (
+            await self.backend.run_data.read((row.namespace, key_of(HISTORY_OWNER), 0), piece.name)
+            if piece.size
+            else None
+        )
         if data:
             return data
         return await self.call_node(piece.kept_on, to_node.READ_BLOB, to_node.OfBlob(key=row.key, name=piece.name))

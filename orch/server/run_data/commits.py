@@ -17,16 +17,9 @@ from orch.core.state.apply.run_data import over_limit
 from orch.core.state.run_data import named_data, stored
 from orch.core.state.workloads.job_history import kept_bytes
 from orch.core.state.workloads.releases import named_releases
-from orch.model.errors import (
-    BadRequest,
-    ChunksMissing,
-    Conflict,
-    DiskFull,
-    PreconditionFailed,
-    Unavailable,
-)
-from orch.model.jobs.job_history import DIRECTORY
+from orch.model.errors import BadRequest, ChunksMissing, Conflict, DiskFull, PreconditionFailed, Unavailable
 from orch.model.run_data import spans
+from orch.model.run_data.owners import HISTORY_OWNER, owner_in
 from orch.model.run_data.segments import has_member, masks_of
 from orch.model.run_data.stored import (
     DIGEST_BYTES,
@@ -42,11 +35,7 @@ from orch.model.run_data.stored import (
     release_in,
 )
 from orch.model.tenants.security import policy_of
-from orch.model.tenants.shares import (
-    Pool,
-    is_within_share,
-    why,
-)
+from orch.model.tenants.shares import Pool, is_within_share, why
 from orch.model.values import DEFAULT_NAMESPACE
 from orch.server.run_data.copies import Copies
 from orch.server.run_data.durability import Durability
@@ -224,7 +213,7 @@ class Commits:
 
     async def _commit(self, request: Commit) -> Done:
         arrival_index = self._host.state().index
-        is_exempt = request.is_import or request.job[1] == DIRECTORY
+        is_exempt = request.is_import or owner_in(request.job[1]) == HISTORY_OWNER
         limit, cached = (0, 0) if is_exempt else await self._limit(request.job[0])
         while True:
             self._durability.term()

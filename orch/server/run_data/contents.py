@@ -12,7 +12,7 @@ from orch.core.run_data.chunks import CHUNK_BYTES, INLINE_BYTES
 from orch.core.run_data.protocol import Reserve, Scope
 from orch.core.state.run_data import stored
 from orch.model.errors import DataLost, StorageError
-from orch.model.jobs.job_history import DIRECTORY
+from orch.model.run_data.owners import HISTORY_OWNER, owner_in
 from orch.model.run_data.stored import Content, DataRecord, Owner, split_digests
 from orch.server.run_data.copies import Copies
 from orch.server.run_data.host import Host, Workers
@@ -49,7 +49,9 @@ class Contents:
             records.append(DataRecord(name=name, content=content, is_upload=is_upload))
         if blocks:
             space = stored.space_of(self._host.state(), owner[0])
-            scope = Scope(space=space) if is_import or owner[1] == DIRECTORY else Scope(namespace=owner[0])
+            scope = (
+                Scope(space=space) if is_import or owner_in(owner[1]) == HISTORY_OWNER else Scope(namespace=owner[0])
+            )
             sizes = tuple((digest, len(block)) for digest, block in blocks.items())
             reserved = await self._host.call_leader(protocol.RESERVE, Reserve(scope=scope, chunks=sizes))
             await asyncio.gather(*(self._put(space, digest, blocks[digest]) for digest in reserved.missing))

@@ -14,7 +14,7 @@ from orch.core.state.apply.run_data import carried_records
 from orch.core.state.run_data import stored
 from orch.core.state.snapshot import Snapshot
 from orch.model.errors import DataLost, NotFound
-from orch.model.jobs.job_history import DIRECTORY
+from orch.model.run_data.owners import HISTORY_OWNER
 from orch.model.run_data.segments import Segment
 from orch.model.run_data.stored import GARBAGE, Chunk, ChunkKey, DataRecord, Owner
 from orch.server.run_data.copies import Copies
@@ -55,7 +55,7 @@ class Restores:
         for key, record in stored.records(state).items():
             restored = stored.records(saved).get(key)
             is_kept = key in carried or (restored is not None and restored.content == record.content)
-            if not is_kept and record.job_id != DIRECTORY:
+            if not is_kept and record.owned_by != HISTORY_OWNER:
                 newer[record.owner].append(record)
         set_aside = tuple((owner, stored.size_of(state, newer[owner])) for owner in sorted(newer))
         problem = await self._ownership.problem(expects_marker=stored.uses_bucket(saved))
@@ -76,7 +76,7 @@ class Restores:
         state = self._host.state()
         newer: defaultdict[Owner, list[DataRecord]] = defaultdict(list)
         for record in carried_records(state, saved):
-            if record.job_id != DIRECTORY and saved.data_records(record.owner):
+            if record.owned_by != HISTORY_OWNER and saved.data_records(record.owner):
                 newer[record.owner].append(record)
         return tuple([owner for owner in sorted(newer) if await self._has_lost(newer[owner], saved)])
 

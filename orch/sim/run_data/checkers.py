@@ -14,7 +14,7 @@ from orch.core.state.invariants import check_run_data
 from orch.core.state.run_data import stored
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.workloads.job_history import collected_job
-from orch.model.run_data.named_data import OWNER_PREFIX
+from orch.model.run_data.owners import VersionOwner
 from orch.model.run_data.stored import GARBAGE, Chunk, ChunkKey, Generation, Owner
 from orch.server.server import Server
 from orch.sim.checkers import Violation
@@ -117,7 +117,7 @@ class Checkers:
             self.voters = voters
             self.unspread.update(self._servers.bad_io.misread)
         for record in stored.records(state).values():
-            if record.index == state.index and not record.job_id.startswith(OWNER_PREFIX):  # a version only copies
+            if record.index == state.index and not isinstance(record.owned_by, VersionOwner):  # which only copies
                 self._servers.trace(f"#{state.index} commits {record.name} of {record.job_id}")
                 keys = {(record.space, digest) for digest in digests_of(record)}
                 self.unpromised -= keys

@@ -25,7 +25,8 @@ from orch.model.jobs.holds import dependencies_of
 from orch.model.jobs.job import BATCH, DEAD, Job, Task, TaskGroup
 from orch.model.jobs.options import JobOptions, TaskOptions
 from orch.model.run_data.data_refs import DataRef, published_by, sources_of, tasks_of
-from orch.model.run_data.named_data import UPLOAD_PREFIX, DataVersionCreate, DataVersionsDelete, candidate_name
+from orch.model.run_data.named_data import DataVersionCreate, DataVersionsDelete, candidate_name
+from orch.model.run_data.owners import UploadOwner, key_of
 from orch.model.run_data.stored import INPUT_NAME, Content
 from orch.model.scheduling.evaluation import PENDING, Evaluation
 from orch.sim.checkers import Violation
@@ -97,7 +98,7 @@ class Names:
 
     async def _put(self) -> None:
         if self._rng.random() < 0.4:
-            upload = f"{UPLOAD_PREFIX}{next(self._serials)}"
+            upload = key_of(UploadOwner(upload_id=str(next(self._serials))))
             await self._commit(upload, INPUT_NAME)
             self._offer(DataVersionCreate(namespace=NAMESPACE, name=self._rng.choice(NAMES), upload=upload))
 

@@ -9,7 +9,8 @@ from orch.core.run_data import blobs, rules
 from orch.core.run_data.chunks import CHUNK_BYTES
 from orch.core.run_data.protocol import MAX_BATCH, Reserve
 from orch.model.errors import BadRequest
-from orch.model.jobs.job_history import DIRECTORY, JobHistory
+from orch.model.jobs.job_history import JobHistory
+from orch.model.run_data.owners import HISTORY_OWNER, key_of
 from orch.model.run_data.segments import Use
 from tests.core.run_data.builders import chunk, digest, member, record, segment
 
@@ -96,7 +97,7 @@ def sweep(clock, **fields):
 @pytest.mark.parametrize(
     ("fields", "seconds"),
     [
-        ({"job_id": DIRECTORY}, rules.UNLISTED_SECONDS),
+        ({"job_id": key_of(HISTORY_OWNER)}, rules.UNLISTED_SECONDS),
         ({"job_id": "evicted", "is_history": True}, rules.RECALLED_SECONDS),
         ({"job_index": 0}, rules.UPLOAD_SECONDS),
     ],
@@ -122,7 +123,7 @@ def test_a_deletion_names_only_the_objects_of_the_bucket():
 def test_a_loss_counts_the_bytes_that_each_record_lacks():
     records = [
         record("a", chunk(8), chunk(9), member(1), member(2)),
-        record("b", chunk(9), job_id=DIRECTORY),
+        record("b", chunk(9), job_id=key_of(HISTORY_OWNER)),
         record("c", member(0), member(3), job_id="other"),
     ]
 

@@ -9,7 +9,7 @@ import pytest
 from orch.core.run_data import protocol
 from orch.core.run_data.chunks import digest_of
 from orch.model.errors import BadRequest, DiskFull
-from orch.model.jobs.job_history import DIRECTORY
+from orch.model.run_data.owners import HISTORY_OWNER, key_of
 from orch.model.run_data.stored import Content, DataRecord, Part
 from orch.server.run_data.copies import Copies
 from orch.server.run_data.unfinished import IDLE_SECONDS
@@ -65,7 +65,7 @@ def test_no_limit_applies_to_history_or_to_the_conversion_of_an_archive(single):
     run_data = single.parts.server.run_data
     owner = single.do(run_data.owner(("default", "run")))
     limit(single, 1)
-    single.do(run_data.contents.write(("default", DIRECTORY, 0), {"piece": bytes(5000)}))
+    single.do(run_data.contents.write(("default", key_of(HISTORY_OWNER), 0), {"piece": bytes(5000)}))
     single.do(run_data.contents.write(owner, blobs_of(OUTPUT, packed(member("local/out/x", 5000))), is_import=True))
     with single.node() as remote:
         ((record,),) = remote.describe().generations
@@ -99,7 +99,9 @@ def test_idle_members_of_an_unfinished_upload_are_dropped(single, monkeypatch):
 
 def test_caches_count_against_a_commit_and_history_counts_against_nothing(single, monkeypatch):
     monkeypatch.setattr(parts_of(single).host, "cached_bytes", lambda _: asyncio.sleep(0, 30))
-    single.do(single.parts.server.run_data.contents.write(("default", DIRECTORY, 0), {"piece": bytes(5000)}))
+    single.do(
+        single.parts.server.run_data.contents.write(("default", key_of(HISTORY_OWNER), 0), {"piece": bytes(5000)})
+    )
     limit(single, 100)
     with single.node(only_adds=True) as remote:
         assert remote.reserve([(bytes(32), 70)], 0)

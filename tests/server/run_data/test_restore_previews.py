@@ -8,7 +8,7 @@ import pytest
 from orch.core.run_data import protocol
 from orch.core.run_data.chunks import digest_of
 from orch.core.run_data.protocol import RestorePreview
-from orch.model.jobs.job_history import DIRECTORY
+from orch.model.run_data.owners import HISTORY_OWNER, key_of
 from orch.server.run_data.sweeps import Sweeps
 from tests.server.run_data.parts import SIZED, bucket_world, mark, parts_of, reserved
 from tests.server.run_data.segments import store
@@ -70,7 +70,7 @@ def test_history_is_not_set_aside_and_a_lost_segment_rewinds_its_job(single, mon
     store(single, OLD)
     snapshot = snapshot_of(single)
     store(single, SIZED, 2)
-    single.do(single.parts.server.run_data.contents.write(("default", DIRECTORY, 0), {"piece": b"1"}))
+    single.do(single.parts.server.run_data.contents.write(("default", key_of(HISTORY_OWNER), 0), {"piece": b"1"}))
     mark(single, "lost")
     plan = preview(single, snapshot)
     assert (plan.set_aside, [owner[1] for owner in plan.rewound]) == ((), ["run"])

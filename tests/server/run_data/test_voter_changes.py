@@ -7,7 +7,7 @@ import pytest
 from orch.common.run_data.disk import ChunkDirectory
 from orch.core.raft.messages import Change, ChangeKind
 from orch.model.errors import Conflict, CopiesPending, DiskFull, OrchError, Unavailable
-from orch.model.jobs.job_history import DIRECTORY
+from orch.model.run_data.owners import HISTORY_OWNER, key_of
 from orch.server.run_data.index import ChunkIndex
 from tests.server.run_data.parts import SIZED, add_non_voter, found, parts_of, raising, reserved
 from tests.server.run_data.segments import store
@@ -108,7 +108,9 @@ def test_a_non_voter_stays_while_it_has_or_may_have_the_only_copy_of_a_chunk_in_
 def test_the_loss_of_job_history_is_named_as_such(single):
     other = add_non_voter(single)
     single.stop(other)
-    single.do(single.parts.server.run_data.contents.write(("default", DIRECTORY, 0), {"piece": bytes(5000)}))
+    single.do(
+        single.parts.server.run_data.contents.write(("default", key_of(HISTORY_OWNER), 0), {"piece": bytes(5000)})
+    )
     single.copies(1)[0].unlink()
     with pytest.raises(Conflict, match=r"\(job history\): start that server"):
         change(single, ChangeKind.REMOVE, other)

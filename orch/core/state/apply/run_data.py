@@ -20,9 +20,10 @@ from orch.model.command import JobDeregister, NamespaceDelete
 from orch.model.command_base import Command
 from orch.model.errors import BadRequest, ChunksMissing, Conflict, NotFound
 from orch.model.jobs.job import SERVICE, Job
-from orch.model.jobs.job_history import DIRECTORY, HISTORY, OUTPUT_PREFIX
+from orch.model.jobs.job_history import HISTORY, OUTPUT_PREFIX
 from orch.model.run_data.generations import Room, kept
 from orch.model.run_data.names import PACKAGES_PREFIX, variable_path
+from orch.model.run_data.owners import HISTORY_OWNER
 from orch.model.run_data.stored import (
     FINAL_NUMBER,
     GARBAGE,
@@ -117,7 +118,7 @@ def _admit(record: DataRecord, command: DataCommit, view: Snapshot, *, into: Tab
         job_index=record.job_index or present,
         index=view.index,
         clock=stored.clock(view),
-        is_history=is_collected or record.job_id == DIRECTORY,
+        is_history=is_collected or record.owned_by == HISTORY_OWNER,
     )
     if (known := into.data_records.rows.get(record.key)) is not None:
         if known.content == record.content:
@@ -319,7 +320,7 @@ def carried_records(before: Snapshot, restored: Snapshot) -> list[DataRecord]:
         if releases.is_of_unnamed_release(restored, record):
             continue  # the restored state may lack that release's variable
         if stored.owner_of(restored, record.owner[:2]) == record.owner:
-            carried.append(replace(record, is_history=record.job_id == DIRECTORY))
+            carried.append(replace(record, is_history=record.owned_by == HISTORY_OWNER))
         elif record.is_history and _has_history(record.owner, restored):
             carried.append(record)
     return carried

@@ -11,9 +11,10 @@ from orch.model.jobs.holds import dependencies_of
 from orch.model.jobs.job import SERVICE, SYSTEM, Job
 from orch.model.run_data.data_info import InputInfo
 from orch.model.run_data.data_refs import DataRef, Source, all_inputs, sources_of
-from orch.model.run_data.named_data import OWNER_PREFIX, READING_JOBS, UPLOAD_PREFIX, DataName, DataVersion
+from orch.model.run_data.named_data import READING_JOBS, DataName, DataVersion
+from orch.model.run_data.owners import JobOwner, VersionOwner
 from orch.model.run_data.spans import masks_in
-from orch.model.run_data.stored import DataRecord, Owner
+from orch.model.run_data.stored import DataRecord
 
 
 def describe_inputs(state: Snapshot, job: Job) -> list[InputInfo]:
@@ -95,10 +96,9 @@ def holder_notes(deleted: Sequence[DataRecord], records: Iterable[DataRecord]) -
         return is_member or not digests.isdisjoint(record.row_digests)
 
     others = (record for record in records if record.space == deleted[0].space and record.owner not in owners)
-    holders: set[Owner] = {record.owner for record in others if shares(record)}
-    ids = sorted({job_id for _, job_id, _ in holders if not job_id.startswith(UPLOAD_PREFIX)})
-    versions = [job_id.removeprefix(OWNER_PREFIX) for job_id in ids if job_id.startswith(OWNER_PREFIX)]
-    jobs = [job_id for job_id in ids if not job_id.startswith(OWNER_PREFIX)]
+    holders = {record.owned_by for record in others if shares(record)}
+    versions = sorted(owner.label for owner in holders if isinstance(owner, VersionOwner))
+    jobs = sorted(owner.job_id for owner in holders if isinstance(owner, JobOwner))
     if versions:
         yield f"Bytes stay stored for other versions: {short_list(versions)}"
     if jobs:

@@ -17,7 +17,7 @@ from orch.core.run_data.manifest_pages import joined, read_pages
 from orch.core.run_data.reuse import PackedFiles
 from orch.core.run_data.sharing import is_intact
 from orch.model.errors import BadRequest, DataLost, Forbidden, NotFound, StorageError
-from orch.model.run_data.named_data import UPLOAD_PREFIX
+from orch.model.run_data.owners import UploadOwner, key_of
 from orch.model.run_data.stored import DIGEST_BYTES, Content
 from orch.sdk.client.sync_client import Client
 from orch.sdk.launch.retries import patiently
@@ -34,7 +34,9 @@ def packed_files(client: Client, name: str) -> PackedFiles:
     """The small files of a name's newest version; none if the caller cannot read a version. Raises: OrchError."""
     with (
         suppress(NotFound, Forbidden, BadRequest, DataLost),
-        open_store(client, (client.namespace or "default", UPLOAD_PREFIX), OUTAGE_SECONDS) as remote,
+        open_store(
+            client, (client.namespace or "default", key_of(UploadOwner(upload_id=""))), OUTAGE_SECONDS
+        ) as remote,
     ):
         encoded = (read_content(remote, content) for content in own_manifests(client, name))
         pages = chain.from_iterable(map(read_pages, encoded))

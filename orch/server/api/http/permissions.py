@@ -12,9 +12,9 @@ from functools import partial
 from typing import Any, Final
 
 from orch.core.acl.acl import ACL
+from orch.core.run_data import blobs
 from orch.core.state.snapshot import Snapshot
 from orch.model.nodes.isolation import is_isolated
-from orch.model.run_data.names import ARGUMENTS_PREFIX, PRIVATE_PREFIX, STDIN_PREFIX
 from orch.server.api.http.query import Query
 
 Check = Callable[[ACL, Snapshot, Query], bool]
@@ -123,7 +123,7 @@ def _is_own_job(acl: ACL, query: Query) -> bool:
 
 
 def _may_read_blobs(acl: ACL, state: Snapshot, query: Query) -> bool:
-    is_private = query.path.get("name", "").startswith(PRIVATE_PREFIX)
+    is_private = blobs.is_private(query.path.get("name", ""))
     return _is_own_job(acl, query) or (not is_private and acl.allows(query.namespace, "read-logs", "read-fs"))
 
 
@@ -147,7 +147,7 @@ def _may_read_chunks(acl: ACL, state: Snapshot, query: Query) -> bool:
 
 def _may_write_blob(acl: ACL, state: Snapshot, query: Query) -> bool:
     """Submitters upload input. Only the job's own tasks write results, which the caller will unpickle."""
-    is_input = query.path["name"].startswith(("part-", STDIN_PREFIX, ARGUMENTS_PREFIX))
+    is_input = blobs.writer_of(query.path["name"]) in (blobs.Writer.SUBMITTER, blobs.Writer.TEAM)
     return _is_own_job(acl, query) or (is_input and acl.allows(query.namespace, "submit-job", "register-job"))
 
 

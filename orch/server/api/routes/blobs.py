@@ -12,13 +12,12 @@ from msgspec.structs import replace
 from orch.common.protocols import to_server
 from orch.common.protocols.messages import CallRequest
 from orch.core.run_data import protocol
-from orch.core.run_data.blobs import check_name
+from orch.core.run_data.blobs import Writer, check_name, writer_of
 from orch.core.run_data.chunks import CHUNK_BYTES
 from orch.core.state.run_data import stored
 from orch.formats.run_data.archive_names import ARCHIVE_PREFIXES
 from orch.model.errors import BadRequest, NotFound
-from orch.model.jobs.job_history import DIRECTORY
-from orch.model.run_data.names import ARGUMENTS_PREFIX, STDIN_PREFIX
+from orch.model.run_data.owners import JobOwner, UploadOwner, owner_in
 from orch.model.run_data.stored import JobKey, Owner
 from orch.model.runs.calls import INLINE_ARGUMENT_BYTES, LOG_PREFIX, MAX_BATCH, Exchange, Submission
 from orch.model.values import SECOND
@@ -52,8 +51,8 @@ MAX_EXCHANGE_VALUES: Final = 5 * MAX_BATCH
 def job_of(query: Query) -> JobKey:
     if not query.text("job"):
         raise BadRequest("missing job: add ?job=ID")
-    if query.text("job") == DIRECTORY:
-        raise BadRequest("a job ID has no null character")
+    if not isinstance(owner_in(query.text("job")), JobOwner | UploadOwner):
+        raise BadRequest("a job ID has no space and no null character")
     return query.namespace, query.text("job")
 
 
@@ -80,11 +79,12 @@ async def put_blob(server: Server, query: Query) -> None:
     A blob is written once: other content gets status 409. A blob named `part-` and a SHA-256 digest must match it.
     """
     check_name(query.path["name"])
-    if query.path["name"].startswith(LOG_PREFIX):
+    writer = writer_of(query.path["name"])
+    if writer is Writer.NOBODY:
         raise BadRequest(f"blob names that start with {LOG_PREFIX} are reserved for the servers")
     if query.path["name"].startswith(ARCHIVE_PREFIXES):
         raise BadRequest(f"blob names that start with {' or '.join(ARCHIVE_PREFIXES)} are reserved for the nodes")
-    if query.path["name"].startswith((STDIN_PREFIX, ARGUMENTS_PREFIX)):
+    if writer is Writer.SUBMITTER:
         await _demand_submitter(server, query)
     await server.run_data.write(job_of(query), query.path["name"], query.body or b"")
 

@@ -24,7 +24,8 @@ from orch.model.record import Record
 from orch.model.responses.write_responses import WriteResponse
 from orch.model.run_data.data_info import DataInfo, DataVersionInfo, InputInfo
 from orch.model.run_data.data_refs import DataRef, parse_source
-from orch.model.run_data.named_data import UPLOAD_PREFIX, DataName, DataVersion
+from orch.model.run_data.named_data import DataName, DataVersion
+from orch.model.run_data.owners import UploadOwner, key_of
 from orch.model.run_data.stored import INPUT_NAME
 from orch.server.api.http import permissions
 from orch.server.api.http.callers import on_thread
@@ -237,7 +238,8 @@ async def create_data_version(server: Server, query: Query) -> Any:
 async def _check_size(server: Server, namespace: str, upload: str) -> None:
     """Other teams see the size that an upload states, so its files must have that size. Raises: OrchError."""
     await server.replica.read_barrier()
-    record = stored.records(server.state()).get((namespace, UPLOAD_PREFIX + upload, 0, INPUT_NAME))
+    owner = key_of(UploadOwner(upload_id=upload))
+    record = stored.records(server.state()).get((namespace, owner, 0, INPUT_NAME))
     if record is None or record.content.size > MAX_CHECKED_BYTES:  # the operation reports a missing upload
         return
     pages = read_pages(stream_content(server.run_data.contents.blocking(record.space), record.content))

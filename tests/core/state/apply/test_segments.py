@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from orch.core.state.run_data import stored
 from orch.model.command import StateRestore
 from orch.model.errors import ChunksMissing, PreconditionFailed
-from orch.model.jobs.job_history import DIRECTORY
+from orch.model.run_data.owners import HISTORY_OWNER, key_of
 from orch.model.run_data.segments import INDEX_SPACE, STRIDE, Segment, SegmentCreate, SegmentsMark, Use, pack_sizes
 from orch.model.run_data.spans import pack_spans
 from orch.model.run_data.stored import GARBAGE, ChunksReserve, DataCommit, DataRecord, DataSweep
@@ -114,7 +114,7 @@ def test_a_segment_takes_over_the_references_and_the_times_of_its_rows():
     index.reserve(50, pin=True)
     index.reserve(7)
     index.commit("a", rows=[1, 10])
-    index.commit("log", rows=[10, 100], job_id=DIRECTORY)
+    index.commit("log", rows=[10, 100], job_id=key_of(HISTORY_OWNER))
     index.apply(replace(index.creation(1, {size: (digest(size),) for size in (1, 10, 100, 50)}), garbage=("old",)))
     assert index.uses() == {
         SMALL: Use(references=1, live_references=1),
@@ -167,7 +167,9 @@ def test_a_new_segment_leaves_deleted_records_and_those_of_other_namespaces_alon
     }
 
 
-@cases("job_id, before, live_references", live_twin=("j", (2, 2), 2), twin_in_history=(DIRECTORY, (2, 1), 1))
+@cases(
+    "job_id, before, live_references", live_twin=("j", (2, 2), 2), twin_in_history=(key_of(HISTORY_OWNER), (2, 1), 1)
+)
 def test_merged_twins_count_once(index, job_id, before, live_references):
     index.sweep(seconds=3)
     index.reserve(1, pin=True)
@@ -191,7 +193,7 @@ def test_records_add_and_remove_the_bytes_that_only_they_need(index):
     assert index.state.unfinished_bytes(index.space) == 110
     index.commit("b", members=[SMALL, MEDIUM])
     assert (index.usage(), index.segment().checked_mask) == ((11, 11), 0b011)
-    index.commit("log", members=[LARGE], job_id=DIRECTORY)
+    index.commit("log", members=[LARGE], job_id=key_of(HISTORY_OWNER))
     assert (index.usage(), index.state.unfinished_bytes(index.space)) == ((111, 11), 0)
     index.sweep(seconds=9)
     index.drop("b")

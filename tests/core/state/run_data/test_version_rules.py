@@ -121,6 +121,7 @@ def test_deletion_notes(steps, numbers, notes):
     other_version=("data model@2", "s", 1, "Bytes stay stored for other versions: model@2"),
     job=("train", "s", 1, "Bytes stay stored for these jobs, until `orch job stop -purge JOB`: train"),
     deleted_version_itself=("data model@1", "s", 1, ""),
+    job_history=("\x00history", "s", 1, ""),
     unfinished_upload=("upload 1", "s", 1, ""),
     other_chunk=("train", "s", 2, ""),
     other_namespace=("train", "other", 1, ""),
