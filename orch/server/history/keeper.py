@@ -28,7 +28,6 @@ from orch.model.errors import DataLost, DiskFull, OrchError, UserError
 from orch.model.jobs.holds import dependencies_of
 from orch.model.jobs.job import DEAD, SERVICE, Job
 from orch.model.jobs.job_history import (
-    DIRECTORY,
     HISTORY,
     NOTHING_STORED,
     OUTPUT_PREFIX,
@@ -40,6 +39,7 @@ from orch.model.jobs.job_history import (
 )
 from orch.model.jobs.webhook import subscriptions
 from orch.model.method import Binding
+from orch.model.run_data.owners import HISTORY_OWNER, key_of
 from orch.model.runs.calls import Outcome, OutcomePage
 from orch.model.runs.kinds import has_calls
 from orch.model.tenants.shares import service_order
@@ -274,7 +274,7 @@ class HistoryKeeper:
         failed = set()
         for namespace, named in blobs.items():
             try:
-                await self._backend.run_data.contents.write((namespace, DIRECTORY, 0), named)
+                await self._backend.run_data.contents.write((namespace, key_of(HISTORY_OWNER), 0), named)
             except OrchError as error:
                 failed.add(namespace)
                 self._report(error)
