@@ -1,4 +1,4 @@
-"""Clients of external systems: Vault, Consul, CSI plugins and identity providers. Callers see them through Protocols.
+"""Clients of external systems: Vault, Consul, CSI plugins, identity providers and buckets.
 
 `transport.py` is the HTTP layer of the Vault and Consul clients. `messages.py` builds protobuf classes from tables such
 as `csi_messages.py`.

@@ -1,8 +1,4 @@
-"""Objects in S3, GCS or a shared directory.
-
-Without credentials obstore would ask the cloud's metadata service. `skip_signature` does not prevent that for
-every request to GCS, so a bucket without a key gets an empty credential too.
-"""
+"""Objects in S3, GCS or a shared directory."""
 
 from __future__ import annotations
 
@@ -19,6 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, final
 from urllib.parse import urlsplit
 
+from orch.common.integrations.buckets import Address, Login, Rejection, ServiceAccount, gcs_token, open_bucket, s3_key
 from orch.common.run_data.bucket_writes import BucketWriter
 from orch.common.run_data.disk import DRAFT, MISWRITTEN
 from orch.common.run_data.shared_directory import SharedDirectory
@@ -34,8 +31,6 @@ RETRY: Final[Any] = {"max_retries": 2, "retry_timeout": timedelta(seconds=30)}
 """obstore's retries cannot be cancelled, and treat an unreachable bucket like a busy bucket. So callers back off."""
 WRITES: Final = 2
 READ_TIMEOUT: Final = "60s"
-_STATUS: Final = re.compile(r"status code: (\d{3})")
-_ERROR_CODE: Final = re.compile(r"<Code>([A-Za-z.]{1,64})</Code>")
 _THROTTLING: Final = re.compile(r" failed: status (429|503)\b")
 
 
@@ -57,33 +52,32 @@ def open_cloud(
     `has_checksums` adds a SHA-256 to each write to S3. `headers` go with every request.
     Raises: ValueError, LookupError.
     """
-    from obstore.store import GCSStore, S3Store
-
     parts = urlsplit(settings.url)
-    timeouts = {"connect_timeout": "10s", "read_timeout": read_timeout, "timeout": "24h"}
-    options: dict[str, Any] = {
-        "prefix": parts.path.strip("/") or None,
-        "retry_config": RETRY,
-        "client_options": {"allow_http": settings.endpoint.startswith("http://"), **timeouts},
-    }
-    if headers:
-        options["client_options"]["default_headers"] = dict(headers)
-    if not settings.key:
-        options["skip_signature"] = True
-    if settings.endpoint:
-        # A host's AWS_ENDPOINT_URL_S3 would take precedence over obstore's plain `endpoint`.
-        options["base_url" if parts.scheme == "gs" else "aws_endpoint_url_s3"] = settings.endpoint
-    if parts.scheme == "gs":
-        if settings.key:
-            return GCSStore(parts.netloc, service_account_key=settings.key, **options)
-        options["credential_provider"] = lambda: {"token": "", "expires_at": None}
-        return GCSStore(parts.netloc, **options)
-    key = json.loads(settings.key) if settings.key else {"AccessKeyId": "", "SecretAccessKey": ""}
-    login = {"access_key_id": key["AccessKeyId"], "secret_access_key": key["SecretAccessKey"]}
-    options["credential_provider"] = lambda: {**login, "token": key.get("SessionToken"), "expires_at": None}
+    s3_options: dict[str, Any] = {"unsigned_payload": is_verified}
     if has_checksums:
-        options["checksum_algorithm"] = "SHA256"
-    return S3Store(parts.netloc, region=settings.region, unsigned_payload=is_verified, **options)
+        s3_options["checksum_algorithm"] = "SHA256"
+    return open_bucket(
+        Address(parts.scheme, parts.netloc, settings.endpoint, settings.region, settings.is_virtual_hosted),
+        _login(parts.scheme, settings.key),
+        retries=RETRY,
+        http={"read_timeout": read_timeout, "default_headers": dict(headers or {})},
+        prefix=parts.path.strip("/"),
+        s3_options=s3_options,
+    )
+
+
+def _login(scheme: str, key_file: str) -> Login:
+    """The login in the content of a credentials file. Raises: ValueError, LookupError."""
+    if not key_file:
+        return None
+    key = json.loads(key_file)
+    if scheme == "s3":
+        credential = s3_key(key["AccessKeyId"], key["SecretAccessKey"], key.get("SessionToken"))
+    elif "access_token" in key:
+        credential = gcs_token(key["access_token"])
+    else:
+        return ServiceAccount(key_file)
+    return lambda: credential
 
 
 def writer_of(settings: BucketSettings, *, read_timeout: str, is_verified: bool = False) -> BucketWriter:
@@ -116,9 +110,9 @@ def failure_reason(error: Exception, key_option: str) -> str:
     """Why a request failed, without any URL, which could hold a secret."""
     if isinstance(error, KeyError):
         return f"{key_option} has no {error}"
-    if status := _STATUS.search(str(error)):
-        code = _ERROR_CODE.search(str(error))
-        return f"status {status[1]} ({code[1]})" if code else f"status {status[1]}"
+    rejection = Rejection.of(error)
+    if rejection.status:
+        return str(rejection)
     return re.sub(r"https?://\S+", "<url>", str(error).partition("\n")[0])
 
 

@@ -15,7 +15,7 @@ from orch.common.run_data.disk import make_private_directory, write_durably
 from orch.common.storage.data_dir import make_directory
 from orch.core.run_data.protocol import BucketSettings
 from orch.model.errors import SystemFailure
-from orch.model.options.server import ARCHIVE_ENDPOINT, ARCHIVE_KEY, ARCHIVE_REGION, ARCHIVE_URL
+from orch.model.options.server import ARCHIVE_ENDPOINT, ARCHIVE_KEY, ARCHIVE_REGION, ARCHIVE_URL, ARCHIVE_VIRTUAL_HOSTED
 
 if TYPE_CHECKING:
     from obstore.store import ObjectStore
@@ -43,6 +43,7 @@ def _settings(options: Mapping[str, str]) -> BucketSettings:
         endpoint=ARCHIVE_ENDPOINT.text(options),
         region=ARCHIVE_REGION.of(options),
         key=read_key(ARCHIVE_KEY.text(options), ARCHIVE_KEY.name),
+        is_virtual_hosted=ARCHIVE_VIRTUAL_HOSTED.of(options),
     )
 
 

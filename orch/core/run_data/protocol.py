@@ -174,6 +174,7 @@ class BucketSettings(Record):
     region: str = ""
     key: str = ""
     owner: str = ""
+    is_virtual_hosted: bool = False
 
 
 class AskAccess(Record):

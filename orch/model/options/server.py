@@ -131,6 +131,9 @@ RUN_DATA_KEY = Option(
 )
 RUN_DATA_ENDPOINT = Option("run_data.endpoint", WEB_ADDRESS, "", "URL of a store that is compatible with S3 or GCS")
 RUN_DATA_REGION = Option("run_data.region", str, "us-east-1", "Region of that S3 bucket")
+RUN_DATA_VIRTUAL_HOSTED = Option(
+    "run_data.virtual_hosted", SWITCH, "0", "`1`: put the name of that S3 bucket in the host name, not in the path"
+)
 RUN_DATA_PORT = Option("run_data.port", number(0, 65535), "0", "Port for run data from other hosts; `0`: any free port")
 RUN_DATA_DELETION_DELAY = Option(
     "run_data.deletion_delay", DURATION, "24h", "How long run data stays after garbage collection or a restore"
@@ -160,6 +163,9 @@ ARCHIVE_KEY = Option(
 )
 ARCHIVE_ENDPOINT = Option("archive.endpoint", WEB_ADDRESS, "", "URL of a store that is compatible with S3 or GCS")
 ARCHIVE_REGION = Option("archive.region", str, "us-east-1", "Region of the archive's S3 bucket")
+ARCHIVE_VIRTUAL_HOSTED = Option(
+    "archive.virtual_hosted", SWITCH, "0", "`1`: put the name of that S3 bucket in the host name, not in the path"
+)
 
 AUDIT_ENABLED = Option("audit.enabled", SWITCH, "0", "`1`: write the audit log")
 AUDIT_PATH = Option(

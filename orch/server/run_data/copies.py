@@ -27,7 +27,13 @@ from orch.model.errors import (
     SystemFailure,
     Unavailable,
 )
-from orch.model.options.server import RUN_DATA_ENDPOINT, RUN_DATA_KEY, RUN_DATA_REGION, RUN_DATA_URL
+from orch.model.options.server import (
+    RUN_DATA_ENDPOINT,
+    RUN_DATA_KEY,
+    RUN_DATA_REGION,
+    RUN_DATA_URL,
+    RUN_DATA_VIRTUAL_HOSTED,
+)
 from orch.model.run_data.segments import INDEX_SPACE
 from orch.model.run_data.spans import masks_in
 from orch.model.run_data.stored import Chunk, ChunkKey
@@ -323,6 +329,7 @@ class Copies:
             region=RUN_DATA_REGION.of(self._settings),
             key=key,
             owner=self.cluster_name,
+            is_virtual_hosted=RUN_DATA_VIRTUAL_HOSTED.of(self._settings),
         )
         if self._bucket is None or self._bucket.settings != settings:
             self._bucket = Bucket(settings)

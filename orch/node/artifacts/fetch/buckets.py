@@ -1,8 +1,4 @@
-"""What S3 and GCS downloads share: reading one object, or every object below a prefix, through obstore.
-
-Without credentials obstore would contact the cloud's metadata service by default. `s3.py` and `gcs.py` therefore always
-give it a key or a credential provider, also with `skip_signature`, and hide the environment from it.
-"""
+"""What S3 and GCS downloads share: reading one object, or every object below a prefix, through obstore."""
 
 from __future__ import annotations
 
@@ -20,6 +16,7 @@ import obstore
 from obstore.exceptions import BaseError, InvalidPathError, PermissionDeniedError, UnauthenticatedError
 from obstore.store import GCSStore, S3Store
 
+from orch.common.integrations.buckets import Rejection
 from orch.node.artifacts.fetch.source import FetchFailed, Meter
 from orch.node.artifacts.fetch.web import CHUNK, Transient, with_retries
 
@@ -29,9 +26,7 @@ RETRY: Final[Any] = {
     "backoff": {"init_backoff": timedelta(seconds=0.25), "max_backoff": timedelta(seconds=15), "base": 2},
 }
 NO_PROXY_LISTENS: Final = "http://127.0.0.1:0"
-_STATUS: Final = re.compile(r"status code: (\d{3})")
 _PATH: Final = re.compile(r'Path "(.{1,1024}?)" contain')
-_CODE: Final = re.compile(r"<Code>(\w+)</Code>")
 
 Save = Callable[[str, Path], None]
 
@@ -61,11 +56,9 @@ def client_options(
     that cannot exist blocks every host but the endpoint.
     """
     options: dict[str, Any] = {
-        "allow_http": endpoint.startswith("http://"),
         "allow_invalid_certificates": insecure,
         "connect_timeout": "30s",
         "read_timeout": "300s",
-        "timeout": "24h",
         "default_headers": dict(headers),
     }
     if certificates:
@@ -160,11 +153,11 @@ def _inside(directory: Path, name: str) -> Path:
 def _failure(error: Exception) -> FetchFailed:
     """The reason in our own words, because obstore's messages quote the URL."""
     text = str(error)
-    code = f" ({found[1]})" if (found := _CODE.search(text)) else ""
-    if status := _STATUS.search(text):
-        return FetchFailed(f"the server responded with status {status[1]}{code}")
+    rejection = Rejection.of(error)
+    if rejection.status:
+        return FetchFailed(f"the server responded with {rejection}")
     if isinstance(error, PermissionDeniedError | UnauthenticatedError):
-        return FetchFailed(f"access denied{code}")
+        return FetchFailed(f"access denied{rejection.detail}")
     if name := _PATH.search(text):
         return FetchFailed(f"the object name {name[1]!r} is no valid file name, or escapes the destination directory")
     if isinstance(error, InvalidPathError | ValueError):

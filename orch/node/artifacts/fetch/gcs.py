@@ -14,10 +14,10 @@ from typing import Any, Final, final
 from urllib.parse import quote, unquote, urlencode, urlsplit
 
 import obstore
-from obstore.store import GCSStore
 
+from orch.common.integrations.buckets import Address, Credential, Login, ServiceAccount, gcs_token, open_bucket
 from orch.node.artifacts.fetch import buckets
-from orch.node.artifacts.fetch.s3 import FORM, METADATA_TIMEOUT, Credential
+from orch.node.artifacts.fetch.s3 import FORM, METADATA_TIMEOUT
 from orch.node.artifacts.fetch.source import FetchFailed, Meter, Source
 from orch.node.artifacts.fetch.web import Web
 
@@ -25,7 +25,6 @@ GOOGLE: Final = "https://storage.googleapis.com"
 GOOGLE_HOSTS: Final = ("www.googleapis.com", "storage.googleapis.com")
 SCOPE: Final = "https://www.googleapis.com/auth/cloud-platform"
 KEY_VARIABLE: Final = "GOOGLE_APPLICATION_CREDENTIALS"
-UNSIGNED: Final[Any] = {"skip_signature": True, "credential_provider": lambda: {"token": "", "expires_at": None}}
 
 
 @final
@@ -55,38 +54,35 @@ class GCSGetter:
         endpoint = GOOGLE if parts.netloc in GOOGLE_HOSTS else buckets.endpoint_of(source.url)
         emulator = self._environment.get("STORAGE_EMULATOR_HOST", "").rpartition("://")[2].rstrip("/")
         is_trusted = (endpoint == GOOGLE and not insecure) or (bool(emulator) and parts.netloc == emulator)
-        login = (self._login() if is_trusted else None) or UNSIGNED
-        store = GCSStore(
-            bucket,
-            base_url=endpoint,
-            retry_config=buckets.RETRY,
-            client_options=buckets.client_options(
-                endpoint, headers, insecure=insecure, certificates=self._certificates
-            ),
-            **login,
+        login = self._login() if is_trusted else None
+        store = open_bucket(
+            Address("gs", bucket, endpoint),
+            login,
+            retries=buckets.RETRY,
+            http=buckets.client_options(endpoint, headers, insecure=insecure, certificates=self._certificates),
         )
 
         def save_transcoded(name: str, target: Path) -> None:
             url, sent = f"{endpoint}/{quote(bucket)}/{quote(name)}", dict(headers)
-            if "service_account_key" in login:
+            if isinstance(login, ServiceAccount):
                 url = obstore.sign(store, "GET", name, timedelta(days=1))
-            elif login is not UNSIGNED:
-                sent["Authorization"] = f"Bearer {login['credential_provider']()['token']}"
+            elif login is not None and (credential := login()):
+                sent["Authorization"] = f"Bearer {credential['token']}"
             self._web.save(url, sent, target)
 
         return buckets.download(store, key, file, self._meter, unsized=save_transcoded)
 
-    def _login(self) -> Any:
-        """The store's credential arguments; None without credentials."""
+    def _login(self) -> Login:
+        """The node's credentials, if it has any."""
         provider: Callable[[], Credential | None] = self._instance_token
         if token := self._environment.get("GOOGLE_OAUTH_ACCESS_TOKEN"):
-            return {"credential_provider": lambda: {"token": token, "expires_at": None}}
+            return lambda: gcs_token(token)
         if self._account.get("type") == "external_account":
             provider = self._federated_token
         elif self._account:
-            return {"service_account_key": json.dumps(self._account)}
+            return ServiceAccount(json.dumps(self._account))
         first = [found] if (found := provider()) else []
-        return {"credential_provider": lambda: first.pop() if first else provider()} if found else None
+        return (lambda: first.pop() if first else provider()) if found else None
 
     def _federated_token(self) -> Credential:
         """Workload identity federation: exchange the token (RFC 8693), then impersonate a service account if asked."""

@@ -12,11 +12,10 @@ import xml.etree.ElementTree as xml
 from collections.abc import Callable, Mapping
 from datetime import datetime
 from pathlib import Path
-from typing import Any, Final, final
+from typing import Final, final
 from urllib.parse import unquote, urlencode, urlsplit
 
-from obstore.store import S3Store
-
+from orch.common.integrations.buckets import Address, Credential, open_bucket, s3_key
 from orch.node.artifacts.fetch import buckets
 from orch.node.artifacts.fetch.source import FetchFailed, Meter, Source
 from orch.node.artifacts.fetch.web import Web
@@ -28,8 +27,6 @@ FORM: Final = {"Content-Type": "application/x-www-form-urlencoded"}
 
 _BUCKET_HOST: Final = re.compile(r"(?P<bucket>.+)\.(?P<rest>s3[.-].*\bamazonaws\.com(\.cn)?)")
 _REGION_HOST: Final = re.compile(r"s3[.-](?:dualstack\.)?(?P<region>[a-z0-9-]+)\.amazonaws\.com(\.cn)?")
-
-Credential = dict[str, Any]
 
 
 @final
@@ -61,17 +58,13 @@ class S3Getter:
         first = [found] if (found := provider()) else []
         endpoint = buckets.endpoint_of(source.url)
         has_token = bool(found and found["token"])
-        login: Any = {"credential_provider": lambda: first.pop() if first else provider()}
-        store = S3Store(
-            bucket,
-            endpoint=endpoint,
-            region=region,
-            virtual_hosted_style_request=virtual is not None,
-            retry_config=buckets.RETRY,
-            client_options=buckets.client_options(
+        store = open_bucket(
+            Address("s3", bucket, endpoint, region, is_virtual_hosted=virtual is not None),
+            (lambda: first.pop() if first else provider()) if found else None,
+            retries=buckets.RETRY,
+            http=buckets.client_options(
                 endpoint, headers, insecure=insecure, certificates=self._certificates, has_secret_headers=has_token
             ),
-            **(login if found else {"skip_signature": True, "credential_provider": lambda: _credential("", "", "")}),
         )
         key = key if virtual else key.partition("/")[2]
         return buckets.download(store, key, file, self._meter, source.options.get("version", ""))
@@ -144,4 +137,4 @@ def _from_json(text: str) -> Credential:
 
 def _credential(key_id: str, secret: str, token: str, expires: str = "") -> Credential:
     expires_at = datetime.fromisoformat(expires) if expires else None
-    return {"access_key_id": key_id, "secret_access_key": secret, "token": token or None, "expires_at": expires_at}
+    return {**s3_key(key_id, secret, token), "expires_at": expires_at}
