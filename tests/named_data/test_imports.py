@@ -44,9 +44,21 @@ def test_a_run_imports_a_prefix_and_adds_an_object_to_a_base(team, bucket, monke
     added = team.data.put("corpus", "s3://ml/more/c", base="corpus", anonymous=True)
     assert (added.ref, added.inputs, bucket.logins) == ("corpus@2", ("corpus@1",), {""})
     assert team.read("corpus") == {"b": b"1", "c": b"22"}
-    with pytest.raises(OrchError, match=r"^s3://ml/none has no data: .*\(run import-\w+\)$"):
+    with pytest.raises(OrchError, match=r"^s3://ml/none has no data: .*\(run import-\w+-\w+\)$"):
         team.data.put("corpus", "s3://ml/none")
     assert team.data.show("corpus").version_count == 2
+
+
+def test_a_second_put_continues_an_import_whose_token_has_expired(team, bucket, monkeypatch):
+    log_in(monkeypatch, bucket.options["archive.endpoint"])
+    bucket.objects.update({f"set/{number:03}": b"%d" % number for number in range(100)})
+    bucket.rejection = lambda key, start: (400, "ExpiredToken") if len(bucket.reads) >= 80 else None
+    with pytest.raises(OrchError, match="have expired: renew them"):
+        team.data.put("corpus", "s3://ml/set/")
+    bucket.reads.clear()
+    assert team.data.put("corpus", "s3://ml/set/").ref == "corpus@1"
+    assert team.read("corpus") == {f"{number:03}": b"%d" % number for number in range(100)}
+    assert len(bucket.reads) <= 20 + 16, "the unread objects, and those whose downloads were in progress"
 
 
 def test_a_wrong_request_starts_no_run(team):

@@ -8,8 +8,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
+from orch.common.integrations.buckets import s3_endpoint
 from orch.model.errors import BadRequest
-from orch.sdk.launch.imports.copy_objects import ACCOUNT, KEY_ID, SECRET_KEY, TOKEN, Location
+from orch.sdk.launch.imports.copy_objects import ACCOUNT, KEY_ID, SECRET_KEY, TOKEN, VIRTUAL_HOSTED, Location
 from orch.task.user_text import NotText, decode_text
 
 _BUCKET: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,254}")
@@ -37,7 +38,20 @@ def location_of(url: str, environment: Mapping[str, str]) -> Location:
     region = environment.get("AWS_REGION") or environment.get("AWS_DEFAULT_REGION") or "us-east-1"
     if not _REGION.fullmatch(region):
         raise BadRequest(f"{region!r:.80} is not a region: correct AWS_REGION")
-    return Location(scheme, bucket, key, _checked_endpoint(endpoint, "AWS_ENDPOINT_URL"), region)
+    endpoint = _checked_endpoint(endpoint, "AWS_ENDPOINT_URL")
+    location = Location(scheme, bucket, key, endpoint, region, _is_virtual_hosted(environment))
+    try:
+        s3_endpoint(location.address)
+    except ValueError as error:
+        raise BadRequest(f"{error}: correct AWS_ENDPOINT_URL, or unset {VIRTUAL_HOSTED}") from None
+    return location
+
+
+def _is_virtual_hosted(environment: Mapping[str, str]) -> bool:
+    value = environment.get(VIRTUAL_HOSTED, "").strip().lower()
+    if value not in ("", "true", "1", "false", "0"):
+        raise BadRequest(f"{VIRTUAL_HOSTED} must be true or false, not {value!r:.80}")
+    return value in ("true", "1")
 
 
 def _checked_endpoint(endpoint: str, variable: str) -> str:

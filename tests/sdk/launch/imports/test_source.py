@@ -27,7 +27,16 @@ AWS = {"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret"}
     ],
 )
 def test_a_location(url, environment, expected):
-    assert location_of(url, environment) == (url[:2], "ml", *expected)
+    assert location_of(url, environment) == (url[:2], "ml", *expected, False)
+
+
+def test_a_variable_asks_for_virtual_hosted_addresses():
+    assert location_of("s3://ml", {"AWS_VIRTUAL_HOSTED_STYLE_REQUEST": "True"}).is_virtual_hosted
+    assert not location_of("s3://ml", {"AWS_VIRTUAL_HOSTED_STYLE_REQUEST": "0"}).is_virtual_hosted
+    with pytest.raises(BadRequest, match="must be true or false, not 'virtual'"):
+        location_of("s3://ml", {"AWS_VIRTUAL_HOSTED_STYLE_REQUEST": "virtual"})
+    with pytest.raises(BadRequest, match=r"127\.0\.0\.1 is an IP address: correct AWS_ENDPOINT_URL"):
+        location_of("s3://ml", {"AWS_VIRTUAL_HOSTED_STYLE_REQUEST": "1", "AWS_ENDPOINT_URL": "http://127.0.0.1:1"})
 
 
 @pytest.mark.parametrize(
