@@ -36,5 +36,7 @@ class Plan(TypedDict, total=False):
     project: str
     pins: Pins
     writable: list[str]
+    scratch: list[str]
+    """The paths whose files are no results, from the task directory."""
     nodes: int
     ray: bool

@@ -138,6 +138,7 @@ OBSERVED: Final = {
     "tests/core/acl/test_release_secrets.py::test_a_task_reads_only_the_variable_that_was_written_for_its_release": (
         "OrchRun.endpoint owns_secrets  OrchEndpointRun.release"
     ),
+    "tests/sdk/test_kept_files.py::test_a_run_keeps_all_but_its_scratch": "OrchRun.scratch",
     "tests/core/state/run_data/test_requests.py::test_new_version_from_an": "OrchRun.commit",
     "tests/cli/runs/test_run_on_terminal.py::test_a_program_runs_from_a_subdirectory": "OrchRun.directory",
     "tests/sdk/test_streams.py::test_redirected_output_is_complete_for_a_reader_that_starts_after_the_run": (

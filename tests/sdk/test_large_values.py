@@ -92,14 +92,13 @@ def test_a_report_is_repeated_while_the_servers_are_busy_or_full(monkeypatch):
 
 
 @pytest.mark.slow
-def test_a_result_past_the_quota_fails_only_its_call_and_is_not_computed_again(running, remote):
+def test_a_result_past_the_quota_waits_for_room_and_is_not_computed_again(running, remote):
     running.cluster.client.put("/v1/namespace", {"Name": "small", "Policy": {"MaxStoredBytes": 4 << 20}})
     make = remote(lambda size: print(size) or os.urandom(size)).options(namespace="small", retries=1)
     run = make.map([9000, 30 << 20], max_parallel=1)
-    small, error = run.results(TIMEOUT, return_errors=True)
-    assert len(small) == 9000
-    assert "the return value cannot be stored" in str(error)
-    assert "max_stored_bytes" in str(error)
+    next(line for line in run.logs(follow=True, stderr=True) if "max_stored_bytes" in line)
+    running.cluster.client.put("/v1/namespace", {"Name": "small"})
+    assert list(map(len, run.results(TIMEOUT))) == [9000, 30 << 20]
     assert list(run.logs(follow=True)) == ["9000", str(30 << 20)]
 
 

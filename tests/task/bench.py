@@ -160,6 +160,9 @@ class Bench:
         assert self.outcomes[position].is_error == bool(head.error)
         return head
 
+    def stored_files(self):
+        return {name: text for manifest in self.manifests for name, text in manifest.items()}
+
     def log(self, position=0):
         """An item's stdout, which must be short."""
         return self.item(position).stdout.inline().decode()

@@ -92,6 +92,15 @@ def tree_entries(ranks: Sequence[Manifest], output: str = "") -> list[Entry]:
     return [by_path[path] for path in sorted(by_path)]
 
 
+def check_undeclared(ranks: Sequence[Manifest]) -> None:
+    """As `check_ranks`, for the other files of a run whose outputs they are. Raises: BadRequest."""
+    if paths := contested([Manifest(entries=manifest.edited) for manifest in ranks]):
+        raise BadRequest(
+            f"several ranks have written different contents to {listed(paths)}: "
+            "let one rank write each file, put the rank into the file's name, or name the file with -scratch"
+        )
+
+
 def check_ranks(ranks: Sequence[Manifest], roots: Sequence[bytes], exempt: Sequence[bytes] = ()) -> None:
     """Raises: BadRequest if the merged tree would lack what a rank has written below `roots`, outside `exempt`."""
     if paths := [path for path in conflicting(ranks) if is_within(path, roots) and not is_within(path, exempt)]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 import posixpath
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 from msgspec.structs import replace
 
@@ -16,13 +16,28 @@ from orch.core.run_data.tree import ancestors
 def outputs_by_item(manifest: Manifest, declared: Sequence[str], prefix: bytes = b"") -> dict[int, list[Entry]]:
     """The entries below `prefix`, with paths from the working directory, and with relative links.
 
-    A task is not trusted, so only the declared paths count.
+    All files of an item are its outputs, unless its run has `declared` some.
     """
-    roots = tuple(f"{name}/".encode("utf-8", "surrogateescape") for name in declared)
+    roots = _roots(declared)
+    return _by_item(manifest, prefix, lambda path: not roots or (path + b"/").startswith(roots))
+
+
+def changes_by_item(manifest: Manifest, declared: Sequence[str]) -> dict[int, list[Entry]]:
+    """As `outputs_by_item`, but the other files and links of a run that has `declared` outputs."""
+    roots = _roots(declared)
+    files = replace(manifest, entries=tuple(entry for entry in manifest.entries if entry.kind is not Kind.DIRECTORY))
+    return _by_item(files, b"", lambda path: bool(roots) and not (path + b"/").startswith(roots))
+
+
+def _roots(declared: Sequence[str]) -> tuple[bytes, ...]:
+    return tuple(f"{name}/".encode("utf-8", "surrogateescape") for name in declared)
+
+
+def _by_item(manifest: Manifest, prefix: bytes, is_chosen: Callable[[bytes], bool]) -> dict[int, list[Entry]]:
     outputs: dict[int, list[Entry]] = {}
     for entry in manifest.entries:
         index, _, path = entry.path.removeprefix(prefix).partition(b"/")
-        if not (index.isdigit() and len(index) < 20 and (path + b"/").startswith(roots)):
+        if not (index.isdigit() and len(index) < 20 and path and is_chosen(path)):
             continue
         target = entry.target
         if linked := manifest.linked_path(entry):

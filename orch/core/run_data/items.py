@@ -25,7 +25,6 @@ from orch.core.run_data.lineage import Lineage
 from orch.core.run_data.manifest import Entry, Manifest
 from orch.model.runs.item_records import CHECKPOINTS, INTERRUPTED
 
-_WORKING_DIRECTORY: Final = b"local/code"
 _SHARING_KEYS: Final = frozenset({"ipc_mode", "volumes", "mount", "mounts"})
 """The keys of a driver's config by which a task can reach the shared memory of the host or of another task."""
 _SIGNALLED: Final = 128
@@ -108,5 +107,6 @@ def item_generation(files: Manifest, item: Item, outputs: Collection[bytes]) -> 
     """The worker's files under the paths that an item's generation has. `outputs` are the paths of its outputs."""
     saved = moved(files.entries, item.checkpoint, CHECKPOINTS % item.number)
     output_entries = [entry for entry in files.entries if entry.path in outputs]
-    written = moved(output_entries, _WORKING_DIRECTORY, INTERRUPTED + b"/%d" % item.number)
+    prefix = INTERRUPTED + b"/%d/" % item.number
+    written = [replace(entry, path=prefix + manifests.local_path(entry.path)) for entry in output_entries]
     return replace(files, entries=(*saved, *written), checkpoint=tree.parent_of(CHECKPOINTS))

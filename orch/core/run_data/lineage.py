@@ -110,7 +110,7 @@ class Lineage(msgspec.Struct, frozen=True, kw_only=True):
 
 def tree_digest(manifest: Manifest) -> bytes:
     """A fingerprint that is equal for manifests that restore the same files, however their chunks are packed."""
-    entries = (*manifest.entries, *manifest.edited_uploads)
+    entries = (*manifest.entries, *manifest.edited)
     # The node creates the checkpoint directory itself, so the directory's own entry is no work of the program.
     present = sorted(_identity(entry) for entry in entries if entry.path != manifest.checkpoint)
     removed = sorted(entry.path for entry in manifest.removed)

@@ -65,7 +65,9 @@ class Baseline(msgspec.Struct, frozen=True, kw_only=True):
     watched: Mapping[bytes, tuple[bytes, Status]] = {}
     """The digest and the status of the project's files among `other_uploads`."""
     edited: tuple[Entry, ...] = ()
-    """The edits that earlier attempts have stored."""
+    """The undeclared files that earlier attempts have stored."""
+    has_edits_on_disk: bool = False
+    """Whether the node has restored those files, as it does for a run whose outputs they are."""
 
     def is_untouched(self, path: bytes, status: Status) -> bool:
         """New or deleted files do not count as a change of their directory."""

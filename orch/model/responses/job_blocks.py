@@ -383,6 +383,7 @@ class Run(TypedDict, total=False):
     Endpoint: EndpointRun | None
     Commit: Sent[str]
     Directory: Sent[str]
+    Scratch: list[str] | None
     OwnsSecrets: Sent[bool]
     WholeOutput: Sent[bool]
     FetchesUpload: Sent[bool]

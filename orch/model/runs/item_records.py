@@ -9,6 +9,8 @@ import binascii
 from typing import Final, NamedTuple
 
 from orch.model.errors import DataLost
+from orch.model.runs.calls import Outcome
+from orch.task.calls import heads
 
 INLINE: Final = "="
 IN_MANIFEST: Final = "@"
@@ -77,6 +79,14 @@ def _natural(text: str) -> int:
     if not text.isdecimal() or len(text) > 18:
         raise ValueError(f"{text!r:.40} is no size or index")
     return int(text)
+
+
+def files_of(outcome: Outcome) -> tuple[int, str]:
+    """The index of an item or of a map's call, and the blob of the manifest with its files; empty if it has none."""
+    if outcome.item_index is None:
+        return outcome.call, heads.files_blob(outcome.head)
+    head = decode_head(outcome.head)
+    return head.item, head.manifest
 
 
 def decode_head(head: bytes) -> Head:

@@ -33,17 +33,18 @@ from orch.core.run_data import items, tree
 from orch.core.run_data.items import Item
 from orch.core.run_data.lineage import Ending
 from orch.core.run_data.manifest import Kind
-from orch.model.errors import BadRequest, DataLost, OrchError
+from orch.model.errors import BadRequest, DataLost, DiskFull, OrchError
 from orch.model.runs.kinds import has_items
 from orch.node.processes.freezer import Freezer
 from orch.node.run_data.host.scanner import Cursor, walk
 from orch.node.run_data.tasks import declarations, storer
-from orch.node.run_data.tasks.item_data import ItemData
+from orch.node.run_data.tasks.item_data import ItemData, list_spool
+from orch.node.run_data.tasks.item_mark import IDLE, KILLED, MARK_FILE, Mark, checked_path, decoded, read_mark
 from orch.node.run_data.tasks.item_saves import ItemSaves, ItemStart
 from orch.node.run_data.tasks.polls import StorePolls
 from orch.node.run_data.tasks.publishing import LinkedInputs
 from orch.node.run_data.tasks.snapshot import FileChanged
-from orch.node.run_data.tasks.transfers import Notices, Transfer
+from orch.node.run_data.tasks.transfers import Transfer
 from orch.node.state.context import TaskContext, TaskControl
 from orch.node.task_hooks.base import Watch
 from orch.node.task_hooks.results import WorkerSocketHook
@@ -51,14 +52,6 @@ from orch.node.task_hooks.run_data import ending_of, gives_up_storing
 
 MAX_REQUEST_BYTES: Final = 8 << 20
 """Bounds the agent's memory. The worker splits longer lists of paths (`FETCHED_FILES` in `item_space.py`)."""
-MARK_FILE: Final = b"local/items/running"
-"""The mark. Its first line has a state, the item's position and index, and the worker's count of that item's kills."""
-_MAX_MARK_LINE: Final = 100
-"""The bytes of the first line that are parsed. The worker pads that line to a fixed, smaller width."""
-# The states. Only the node writes `KILLED`, which tells the restarted worker to blame the item.
-IDLE: Final = b"-"
-RUNNING: Final = b"R"
-KILLED: Final = b"K"
 
 
 class _Request(msgspec.Struct, frozen=True):
@@ -88,29 +81,6 @@ class _Request(msgspec.Struct, frozen=True):
     """The item needs no stored checkpoint. But if a poll has stored a save, the final files must replace that save."""
 
 
-class _ItemPaths(msgspec.Struct, frozen=True):
-    """The second line of the mark."""
-
-    checkpoint: str
-    outputs: tuple[str, ...]
-
-
-def _decoded[T](data: bytes | bytearray, kind: type[T]) -> T:
-    """The worker's JSON as this type. Raises: BadRequest."""
-    try:
-        return msgspec.convert(json.loads(data), kind)  # paths may have lone surrogates
-    except (ValueError, RecursionError, msgspec.ValidationError) as error:
-        raise BadRequest(f"the worker's request is malformed: {error}") from None
-
-
-def checked_path(text: str) -> bytes:
-    """A path that the worker has named, as bytes. Raises: BadRequest."""
-    with suppress(UnicodeError):
-        if items.is_below_local(text):
-            return os.fsencode(text)
-    raise BadRequest(f"{text!r:.200} is no path below local/")
-
-
 @final
 class ItemsHook(WorkerSocketHook):
     """Serves the items' run data to the workers of arrays and maps."""
@@ -129,10 +99,6 @@ class ItemsHook(WorkerSocketHook):
         """The item whose final checkpoint was stored last. The worker's mark still names that item for a moment."""
         self._uploaded: dict[bytes, tuple[int, int]] = {}
         """The size and the modification time of each uploaded file, which tell that file from an item's save."""
-
-    @cached_property
-    def _notices(self) -> Notices:
-        return Notices(self.context)
 
     @cached_property
     def _inputs(self) -> LinkedInputs:
@@ -170,7 +136,7 @@ class ItemsHook(WorkerSocketHook):
         """Execute a request. An error that a repetition would meet again is a BadRequest, so the worker gives up."""
         if size > MAX_REQUEST_BYTES:
             raise BadRequest(f"the worker's request has more than {MAX_REQUEST_BYTES} bytes")
-        request = _decoded(bytes(receive_exactly(connection, size)), _Request)
+        request = decoded(bytes(receive_exactly(connection, size)), _Request)
         try:
             return json.dumps(self._act(request, ItemData(self.context, remote)))
         except (OSError, DataLost, FileChanged) as error:
@@ -182,7 +148,7 @@ class ItemsHook(WorkerSocketHook):
             case "describe", []:
                 return self._describe(data)
             case "store_outputs", [directory]:
-                return data.store_outputs(directory, self._inputs)
+                return self._store_outputs(directory)
             case "restore_upload", _:
                 data.restore_upload(set(paths))
             case "restore_checkpoint", [directory]:
@@ -194,6 +160,21 @@ class ItemsHook(WorkerSocketHook):
             case _:
                 raise BadRequest(f"{request.action} does not take {len(paths)} paths")
         return None
+
+    def _store_outputs(self, directory: bytes) -> str:
+        """Wait for room for the items' outputs, and keep as many of their other files as fit."""
+        files, others = list_spool(self.context, directory)
+        while True:
+            try:
+                with self._storing("the outputs of its items", is_optional=bool(others.kept)) as transfer:
+                    size = sum(status.size for status in (*files.values(), *others.kept.values()))
+                    transfer.begin("Storing the outputs of items", size)
+                    data = ItemData(self.context, transfer.remote, transfer.advance)
+                    return data.store_outputs(directory, files, others, self._inputs)
+            except BadRequest, DiskFull:
+                if not others.kept:
+                    raise
+                others = others.halved()
 
     def _describe(self, data: ItemData) -> dict[str, object]:
         """The uploaded files, and the shared memory that only this task uses."""
@@ -253,8 +234,7 @@ class ItemsHook(WorkerSocketHook):
         """Note the files whose writing the signal may interrupt."""
         if self._polls is None:
             return
-        item, _ = self._running()
-        if item is not None:
+        if (item := self._running()) is not None:
             self._polls.note_stop([item.checkpoint], kill_seconds)
 
     def _poll(self, is_over: threading.Event, may_have_ended: Callable[[], bool]) -> float:
@@ -262,7 +242,7 @@ class ItemsHook(WorkerSocketHook):
         # Requests are read before the mark: a later request may be that of an item that has started meanwhile.
         declared = declarations.Declarations(self.context.files)
         requests = declared.pending().requests
-        item, _ = self._running()
+        item = self._running()
         if item is None or item == self._finished:
             declared.answer(requests, "skipped", "this call has no checkpoint")
             return storer.TIMING.poll
@@ -271,23 +251,9 @@ class ItemsHook(WorkerSocketHook):
     def _freezer(self) -> Freezer | None:
         return self._polls.freezer() if self._polls else None
 
-    def _running(self) -> tuple[Item | None, list[bytes]]:
-        """The item that the worker has marked as running, with the paths of its outputs.
-
-        There is no such item if the worker is idle, or if its mark is missing or malformed.
-        """
-        with (
-            suppress(OSError, ValueError, BadRequest),
-            Cursor(self.context.directory) as cursor,
-            cursor.open(MARK_FILE) as file,
-        ):
-            first_line, _, second_line = file.read(MAX_REQUEST_BYTES).partition(b"\n")
-            state, position, index, _kills = first_line[:_MAX_MARK_LINE].split()
-            if state == RUNNING:
-                paths = _decoded(second_line, _ItemPaths)
-                checkpoint, *outputs = map(checked_path, (paths.checkpoint, *paths.outputs))
-                return Item(int(position), int(index), checkpoint), outputs
-        return None, []
+    def _running(self) -> Item | None:
+        """The item that the worker has marked as running."""
+        return read_mark(self.context.directory).item
 
     def _saves_of(self, item: Item) -> ItemSaves:
         """The watcher of the item's checkpoint, which is created when the node first notices the item."""
@@ -301,8 +267,7 @@ class ItemsHook(WorkerSocketHook):
 
     def _watch_saves(self, item: Item, start: ItemStart) -> ItemSaves:
         def is_running() -> bool:
-            running_item, _ = self._running()
-            return running_item == item
+            return self._running() == item
 
         self._saves = ItemSaves(self.context, self._notices, item, start, is_running, self._freezer)
         return self._saves
@@ -316,11 +281,12 @@ class ItemsHook(WorkerSocketHook):
         """Store what the running item has saved. A kill counts against that item, and not against the worker."""
         exited_at = time.monotonic()
         is_killed = items.is_kill(result.signal, result.exit_code, was_stopped=was_stopped)
-        item, outputs = self._running()
+        mark = read_mark(self.context.directory)
+        item = mark.item
         with self._lock:
             if item is not None:
                 ending = ending_of(result, is_watching=self._is_watching)
-                self._store_interrupted(item, outputs, ending, exited_at, was_stopped=was_stopped)
+                self._store_interrupted(item, mark, ending, exited_at, was_stopped=was_stopped)
             self._saves = None
             self._finished = None
             self._uploaded = {}
@@ -332,7 +298,7 @@ class ItemsHook(WorkerSocketHook):
         return result  # the mark could not be written, so the exit counts against the worker
 
     def _store_interrupted(
-        self, item: Item, outputs: list[bytes], ending: Ending, exited_at: float, *, was_stopped: bool
+        self, item: Item, mark: Mark, ending: Ending, exited_at: float, *, was_stopped: bool
     ) -> None:
         """Store the files of the item during which the worker has exited. The allocation's end waits for that."""
         context = self.context
@@ -346,7 +312,7 @@ class ItemsHook(WorkerSocketHook):
             with Transfer(
                 context, notices, waiting_text, lambda seconds: gives_up_storing(context, seconds)
             ) as transfer:
-                ItemData(context, transfer.remote).store_interrupted(item, outputs, lineage)
+                ItemData(context, transfer.remote).store_interrupted(item, mark, lineage)
             notices.resolve(f"The files of item {item.number} are stored")
         except (OrchError, OSError) as error:
             notices.tell(f"Cannot store the checkpoint and outputs of item {item.number}: {error}")

@@ -2,6 +2,7 @@
 
 A request is a length of 8 bytes, and the content. The response is an HTTP status, a space, and the blob's name or the
 error. The worker keeps the content until the blob is committed, and repeats a request that failed.
+At a limit of the store, the response waits until there is room.
 """
 
 from __future__ import annotations
@@ -9,7 +10,9 @@ from __future__ import annotations
 import socket
 import threading
 from abc import ABC, abstractmethod
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from functools import cached_property
 from typing import ClassVar, Final, final
 
 from orch.common.platform import WINDOWS
@@ -22,6 +25,7 @@ from orch.model.errors import BadRequest, OrchError, Unavailable
 from orch.model.run_data.stored import Content, DataRecord
 from orch.model.runs.calls import VALUES_PREFIX
 from orch.model.runs.kinds import has_calls
+from orch.node.run_data.tasks.transfers import AgentClosing, Notices, Transfer
 from orch.node.state.context import TaskContext
 from orch.node.task_hooks.base import TaskHook
 
@@ -48,6 +52,30 @@ class WorkerSocketHook(TaskHook, ABC):
     @abstractmethod
     def respond(self, connection: socket.socket, size: int, remote: Remote) -> str:
         """Read a request of `size` bytes, and return the text of the response. Raises: OrchError, OSError."""
+
+    @cached_property
+    def _notices(self) -> Notices:
+        return Notices(self.context)
+
+    @contextmanager
+    def _storing(self, what: str, *, is_optional: bool = False) -> Iterator[Transfer]:
+        """A transfer of results, which waits for room while the worker runs. The task's status says why it waits."""
+        cancellations = (self.context.cancellation, self.context.alloc.cancellation, self._closed)
+
+        def is_ending(_seconds: float = 0) -> bool:
+            return any(event.is_set() for event in cancellations)
+
+        waiting_text = f"The worker waits until {what} can be stored"
+        try:
+            with Transfer(
+                self.context, self._notices, waiting_text, is_ending, is_optional=is_optional, only_adds=True
+            ) as transfer:
+                yield transfer
+        except BadRequest as error:
+            if is_ending() and not is_optional:  # the calls get no outcomes, so that another worker makes them
+                raise Unavailable(str(error)) from None
+            raise
+        self._notices.resolve(f"The worker has stored {what}")
 
     def prestart(self) -> None:
         """Listen, unless an earlier start did."""
@@ -89,6 +117,8 @@ class WorkerSocketHook(TaskHook, ABC):
             return f"{BadRequest.status} {error}"
         except OrchError as error:
             return f"{Unavailable.status} {error}"
+        except AgentClosing:
+            return f"{Unavailable.status} the node's agent is restarting"
 
 
 @final
@@ -104,8 +134,9 @@ class ResultsHook(WorkerSocketHook):
 
     def respond(self, connection: socket.socket, size: int, remote: Remote) -> str:
         """Store the content, and return the blob's name."""
-        record = _send_content(connection, size, remote)
-        remote.commit(record, alloc_id=self.context.alloc.alloc.id)
+        with self._storing("its results") as transfer:
+            record = _send_content(connection, size, transfer.remote)
+            transfer.remote.commit(record, alloc_id=self.context.alloc.alloc.id)
         return record.name
 
 

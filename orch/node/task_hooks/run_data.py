@@ -22,7 +22,7 @@ from orch.model.allocs.termination import Reason, reason_of
 from orch.model.errors import BadRequest, DataLost, OrchError
 from orch.model.jobs.job import BATCH, SYSTEM
 from orch.model.run_data.data_refs import stored_paths
-from orch.model.runs.kinds import has_upload
+from orch.model.runs.kinds import array_outputs, has_items, has_upload
 from orch.node.processes.freezer import Freezer
 from orch.node.run_data.tasks import declarations, earlier_attempt, storer
 from orch.node.run_data.tasks.baseline import (
@@ -33,10 +33,19 @@ from orch.node.run_data.tasks.baseline import (
     save_good_files,
     save_lineage,
 )
-from orch.node.run_data.tasks.declared import declared_outputs, must_write_outputs, part_of, paths_of, published_paths
+from orch.node.run_data.tasks.declared import (
+    declared_outputs,
+    keeps_all,
+    keeps_written_files,
+    must_write_outputs,
+    part_of,
+    paths_of,
+    published_paths,
+)
 from orch.node.run_data.tasks.polls import StorePolls
 from orch.node.run_data.tasks.restore import Restore, recycle_upload
 from orch.node.run_data.tasks.transfers import Notices, Transfer
+from orch.node.run_data.tasks.undeclared import CODE
 from orch.node.run_data.tasks.uploader import Subject
 from orch.node.state.context import SetupFailed, TaskContext, TaskControl
 from orch.node.task_hooks.base import TaskHook, Watch
@@ -46,6 +55,7 @@ STOPPED_SECONDS = 10.0
 """How long a task that was stopped on request waits for a failing store."""
 DISPLACED_SECONDS: Final = 600.0
 """The same for a task that must make way, as in a drain or a preemption."""
+_ON_THE_NODE: Final = "`orch alloc fs` still reads the files on the node"
 KILLED: Final = 9
 SIGNAL_CODES: Final = range(129, 193)
 """How a shell or a container reports a signal."""
@@ -104,7 +114,10 @@ class RunDataHook(TaskHook):
 
     def _for_downloads(self, manifest: Manifest) -> Manifest:
         """A download of a run's small outputs must not bring the model that the run publishes."""
-        return replace(manifest, outputs=declared_outputs(self.context.task) or manifest.outputs)
+        context = self.context
+        of_items = tuple(CODE + b"/" + os.fsencode(name) for name in array_outputs(context.alloc.job))
+        outputs = declared_outputs(context.task) or of_items or manifest.outputs
+        return replace(manifest, outputs=outputs, has_only_published=bool(outputs) and keeps_all(context))
 
     def _freezer(self) -> Freezer | None:
         return self._polls.freezer() if self._polls else None
@@ -134,14 +147,17 @@ class RunDataHook(TaskHook):
             self._with_store(Restore.go_back)
         elif context.task.driver == "python" and context.namespace_index is None:
             self._with_store(Restore.identify_namespace)
-        if self.works_at_exit:
+        if self._declares_paths:
             declarations.Declarations(context.files).prepare()
+        if self.works_at_exit:
             with self._lock:
                 self._note_start()
 
     def _lacks_checkpoint(self, lineage: Lineage) -> bool:
-        """Whether a batch task is about to restart, and to do all of its work again."""
+        """Whether a batch task is about to restart, and to do all of its work again. A worker of items never does."""
         context = self.context
+        if has_items(context.alloc.job):
+            return False
         has_started = context.has_run or lineage.exit is not None
         if not (self.works_at_exit and has_started) or context.alloc.job.type != BATCH or lineage.declares:
             return False
@@ -187,14 +203,14 @@ class RunDataHook(TaskHook):
         self._is_watching = True
         if checkpoint := os.fsdecode(paths_of(self.context.task).checkpoint):
             self.context.hook_env[CHECKPOINT_VARIABLE] = "${NOMAD_TASK_DIR}" + checkpoint.removeprefix("local")
-        if self.works_at_exit:
+        if self._declares_paths:
             self.context.hook_env[declarations.VARIABLE] = declarations.SCRIPT_PATH
 
     # --- while the task runs ---------------------------------------------------------------------------------------
 
     def poststart(self, control: TaskControl, *, is_restored: bool) -> Watch | None:
         """Store changes from now on, so that the loss of the node costs little."""
-        if not self.works_at_exit:
+        if not self._declares_paths:
             return None
         self._polls = StorePolls(self.context, control, "run data", self._notices, self._lock, self._poll)
         return self._polls
@@ -211,7 +227,11 @@ class RunDataHook(TaskHook):
 
     @property
     def works_at_exit(self) -> bool:
-        """Whether the task has a checkpoint or outputs."""
+        """Whether the task may have files to store."""
+        return self._declares_paths or keeps_written_files(self.context)
+
+    @property
+    def _declares_paths(self) -> bool:
         return bool(stored_paths(self.context.task))
 
     def exited(self, result: ExitResult, *, was_stopped: bool) -> ExitResult:
@@ -223,15 +243,22 @@ class RunDataHook(TaskHook):
             try:
                 self._note_exit(result, exited_at, was_stopped=was_stopped)
                 gives_up = partial(gives_up_storing, self.context)
-                self._load_storer().store_final(gives_up, may_skip=self._has_restored and not self._has_dropped_files)
+                may_skip = self._has_restored and not self._has_dropped_files
+                shortfall = self._load_storer().store_final(gives_up, may_skip=may_skip)
+                if shortfall and keeps_all(self.context):
+                    problem = f"Cannot store all outputs: {shortfall}. {_ON_THE_NODE}, and -scratch omits files"
+                    self._notices.problem("exit", problem)
+                elif shortfall:
+                    self._notices.tell(f"Not all other files are stored: {shortfall}. {_ON_THE_NODE}")
                 if must_write_outputs(self.context) and (missing := self._load_storer().missing_outputs()):
                     problem = f"the task did not write its output {shown(missing[0])}"
             except (OrchError, OSError) as error:
-                problem = f"{storer.CANNOT_STORE}: {error}. `orch alloc fs` still reads the files on the node"
+                problem = f"{storer.CANNOT_STORE}: {error}. {_ON_THE_NODE}"
                 self._notices.problem("exit", problem)
         if self.context.has_rebooted:  # a batch task starts again instead
             problem = problem or "the host rebooted before the outputs were stored, so they may be incomplete"
-        if not result.is_successful or was_stopped or not paths_of(self.context.task).outputs:
+        has_outputs = bool(paths_of(self.context.task).outputs) or keeps_all(self.context)
+        if not result.is_successful or was_stopped or not has_outputs:
             return result
         if problem:
             lacks_published = not set(missing).isdisjoint(published_paths(self.context.task).values())

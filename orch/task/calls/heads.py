@@ -1,6 +1,7 @@
 """The head of a call's outcome: a line with the data's checksum and the blobs that hold the data, or else the data.
 
-A blob is named whole, or as `NAME.START.END` for a range of its bytes.
+A blob is named whole, or as `NAME.START.END` for a range of its bytes. If a map's call has written files, the line
+ends with `@NAME`: the blob of a manifest that has those files below the call's number.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ import hashlib
 from collections.abc import Callable, Iterator
 
 _PREFIX = "part-"
+_FILES = b" @"
 
 
 def _checksum(data: bytes | bytearray) -> str:
@@ -23,10 +25,20 @@ def stored(data: bytes | bytearray, blob: str) -> bytes:
     return f"{_checksum(data)} {blob}\n".encode()
 
 
+def with_files(head: bytes, blob: str) -> bytes:
+    line, _, data = head.partition(b"\n")
+    return line + _FILES + f"{blob}\n".encode() + data
+
+
+def files_blob(head: bytes) -> str:
+    """Empty for a call without files."""
+    return head.partition(b"\n")[0].partition(_FILES)[2].decode("ascii", "replace")
+
+
 def parts(head: bytes, get: Callable[[str], bytes]) -> Iterator[bytes]:
     """The data of a head, one blob at a time. Raises: ValueError after the last part, if the data is damaged."""
     line, _, rest = head.partition(b"\n")
-    checksum, *names = line.decode("ascii").split(" ")
+    checksum, *names = line.partition(_FILES)[0].decode("ascii").split(" ")
     digest = hashlib.sha256()
     for part in map(get, names) if names else [rest]:
         digest.update(part)

@@ -1,7 +1,8 @@
 """Stores the values of finished calls, and holds their outcomes until the worker's next report.
 
 A small value travels in the report. Larger values share one blob for each report, because each blob costs a write on a
-quorum of servers. A call whose value the store rejects fails, although the function has returned.
+quorum of servers. The files of a map's calls share one manifest for each report. A call whose value or files the store
+rejects fails, although the function has returned.
 """
 
 from __future__ import annotations
@@ -11,6 +12,13 @@ import sys
 
 from ..node_api import Rejected, store
 from . import heads
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    import os
+    from collections.abc import Mapping
+
+    from ..items.spool import Spool
 
 INLINE_VALUE_BYTES = 4 << 10
 """A larger value would make the call log slow to replay for a new leader."""
@@ -22,11 +30,22 @@ BLOB_BYTES = 8 << 20
 """One chunk of the store. It also bounds the values that wait in the worker's memory, which the calls share."""
 
 
+def _text(head: bytes) -> str:
+    return base64.b64encode(head).decode()
+
+
+def _files_error(cause: BaseException) -> str:
+    return f"the call's files cannot be stored: {cause}\n"
+
+
 class Outcomes:
     """The outcomes of one report, with the values that are not stored yet."""
 
-    def __init__(self) -> None:
+    def __init__(self, spool: Spool | None = None) -> None:
         self.count = 0
+        self._spool = spool
+        self._spooled_calls: set[int] = set()
+        self._spooled_bytes = 0
         self._ready: list[dict[str, object]] = []
         self._ready_bytes = 0
         self._unstored: list[tuple[dict[str, object], bytes | bytearray]] = []
@@ -35,7 +54,19 @@ class Outcomes:
     @property
     def is_full(self) -> bool:
         """Whether the worker should report before it starts another call."""
-        return self._ready_bytes > REPORT_BYTES or self._unstored_bytes >= BLOB_BYTES
+        return self._ready_bytes > REPORT_BYTES or self._unstored_bytes + self._spooled_bytes >= BLOB_BYTES
+
+    def add_files(self, call: int, written: Mapping[str, os.stat_result]) -> str:
+        """Take what a map's call has written, before its value. Returns why the files cannot be taken, if so."""
+        assert self._spool is not None
+        try:
+            if self._spool.add(call, written):
+                self._spooled_calls.add(call)
+                self._spooled_bytes += sum(status.st_size for status in written.values())
+        except OSError as error:
+            self._spool.discard(call)
+            return _files_error(error)
+        return ""
 
     def add(self, call: int, data: bytes | bytearray, *, is_error: bool, attempt: int = 0) -> None:
         """Take a call's pickled value or its traceback. `attempt` is that of a gang."""
@@ -50,9 +81,26 @@ class Outcomes:
         self._unstored_bytes += len(data)
 
     def report(self) -> list[dict[str, object]]:
-        """The outcomes for an exchange, once their values are stored."""
+        """The outcomes for an exchange, once their values and files are stored."""
         self._store()
+        self._store_files()
         return self._ready
+
+    def _store_files(self) -> None:
+        if self._spool is None or not self._spooled_calls:
+            return
+        outcomes = [outcome for outcome in self._ready if outcome["Call"] in self._spooled_calls]
+        self._spooled_calls = set()
+        self._spooled_bytes = 0
+        try:
+            blob = self._spool.store()
+        except Rejected as rejection:
+            for outcome in outcomes:
+                print(f"call {outcome['Call']} has failed: {rejection}", file=sys.stderr, flush=True)
+                outcome.update(IsError=True, Head=_text(heads.inline(_files_error(rejection).encode(errors="replace"))))
+            return
+        for outcome in outcomes:
+            outcome["Head"] = _text(heads.with_files(base64.b64decode(str(outcome["Head"])), blob))
 
     def _store(self) -> None:
         unstored = self._unstored
@@ -76,7 +124,7 @@ class Outcomes:
             start = end
 
     def _finish(self, outcome: dict[str, object], head: bytes) -> None:
-        text = base64.b64encode(head).decode()
+        text = _text(head)
         outcome["Head"] = text
         self._ready.append(outcome)
         self._ready_bytes += len(text)

@@ -1,6 +1,8 @@
 """The worker of a function run, which makes the calls that it has claimed.
 
 - A call that raises, crashes or times out is made again on this worker, up to `retries` times.
+- For another attempt at a run's only call, the worker exits. The node then restarts the task as it would a script's:
+  from the upload, or from the checkpoint.
 - Each attempt gets a new process, unless the plan says `reuse`.
 - A call that a stop of the worker interrupts has no outcome, so another worker makes the call again.
 - A cancelled call has its outcome already. The worker drops what that call returns.
@@ -22,11 +24,22 @@ from .process import ERROR, RESULT, UNUSABLE, CallProcess  # noqa: E402
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from ..items.item_space import ItemSpace
     from ..plan import Plan
 
 EXIT_SECONDS = 5.0
 """How long a failed member of a gang may take to exit. Its exit handlers may wait forever for the other members."""
+STARTS = ".orch-starts"
+"""A file in `local` that grows by a byte at each start of the task."""
+
+
+def count_start() -> int:
+    """How often the node has started this task, of which `retries` times are its restarts."""
+    with open(f"{os.environ['NOMAD_TASK_DIR']}/{STARTS}", "ab") as file:
+        file.write(b".")
+        return file.tell()
 
 
 class Worker:
@@ -45,13 +58,17 @@ class Worker:
     ) -> None:
         self._space = space
         self._retries = plan["retries"]
+        self._has_restart_left = False
+        if plan["calls"] == 1 and self._retries:
+            self._has_restart_left = count_start() <= self._retries
+            self._retries = 0
         self._timeout = plan["timeout"]
         self._reuses_process = plan["reuse"]
         self._is_single_call = plan["calls"] == 1
         self._is_map = plan["calls"] > 1
         self._exit_seconds = self._timeout
         self._process = process or CallProcess(self._tick, preloads=space is not None, stop=plan.get("stop"))
-        self._claims = claims or Claims(Outcomes, skips_checkpoints=space is None)
+        self._claims = claims or Claims(lambda: Outcomes(space.spool if space else None), skips_checkpoints=not space)
 
     def run(self) -> int:
         """Make calls until no call is left, or until the task is stopped. Returns the task's exit code."""
@@ -68,6 +85,8 @@ class Worker:
                 self._claims.outcomes.add(number, data, is_error=False)
             elif kind == ERROR:
                 exit_on_faulty_disk()
+                if self._has_restart_left:
+                    return self._exit_for_retry()
                 print(f"call {number} has failed", file=sys.stderr, flush=True)
                 self._claims.outcomes.add(number, data, is_error=True)
             elif not stops:
@@ -99,11 +118,15 @@ class Worker:
         self._process.close(EXIT_SECONDS)
         return int(has_failed)
 
+    def _exit_for_retry(self) -> int:
+        self._claims.release()
+        self._process.close(self._exit_seconds)
+        print("the call has failed, and runs again", file=sys.stderr)
+        return 1
+
     def _shut_down(self, last_call: int) -> int:
         """End the calls' process, and return the task's exit code: 1 if the job must fail because calls have failed."""
         stops = self._process.stops
-        if self._space is not None:
-            self._space.close()
         if stops:
             # The node must store the call's checkpoint first, and the leader must know which call met a time limit.
             self._claims.release_at_stop(holding=[last_call] if self._is_map else [])
@@ -126,9 +149,16 @@ class Worker:
         except Rejected as rejection:
             return ERROR, f"{rejection}\n".encode()
         kind, data = self._make_attempts(number)
-        is_interrupted = kind == UNUSABLE and bool(self._process.stops)
-        if not is_interrupted:  # the files of an interrupted call stay, for the node to store
-            space.finish(lambda _: None, has_failed=kind != RESULT, was_killed=self._process.was_killed)
+        if kind == UNUSABLE and self._process.stops:  # the files of an interrupted call stay, for the node to store
+            return kind, data
+
+        def take_files(written: Mapping[str, os.stat_result]) -> None:
+            nonlocal kind, data
+            has_outcome = kind != UNUSABLE and not self._claims.is_cancelled
+            if has_outcome and (error := self._claims.outcomes.add_files(number, written)) and kind == RESULT:
+                kind, data = ERROR, error.encode(errors="replace")
+
+        space.finish(take_files, has_failed=kind != RESULT, was_killed=self._process.was_killed)
         return kind, data
 
     def _make_attempts(self, number: int) -> tuple[bytes, bytes | bytearray]:

@@ -78,6 +78,10 @@ class FileReset:
         """See `Baseline.changes`."""
         return self._baseline.changes()
 
+    def stamp_before(self, path: str) -> Stamp | None:
+        """None for a path that an item has created."""
+        return self._baseline.stamps.get(path)
+
     def undo(self, changes: Changes) -> None:
         """The caller may have moved written files away."""
         self.undo_part(changes, lambda _: True)

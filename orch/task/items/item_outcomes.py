@@ -11,21 +11,20 @@ Each blob costs a write on a quorum of servers, so the size of an item's *conten
 | 50 KiB | in one blob with the other such contents of the report |
 | 20 MiB, or anything from `BLOB_BYTES` | in a blob of its own, at once, and without passing through memory |
 
-Outputs move to a *spool* directory, which the node stores as one manifest for each report. `item_record.py` has the
-format of an outcome.
+Files move to the *spool*, which the node stores as one manifest for each report. `item_record.py` has the format of an
+outcome.
 """
 
 from __future__ import annotations
 
 import binascii
 import os
-import shutil
-import stat
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from ..node_api import Rejected, store, store_blocks
 from .item_record import IN_MANIFEST, INLINE, Head
+from .spool import Spool, size_of
 
 INLINE_BYTES = 2 << 10
 """Whoever lists the items downloads every outcome, so an outcome holds only a few lines of log."""
@@ -35,8 +34,6 @@ BLOB_BYTES = 8 << 20
 """One chunk of the store. It also bounds the contents that wait in the worker's memory, which the items share."""
 BLOCK_BYTES = 1 << 20
 """How much of a large file is in memory at a time."""
-STORED_KINDS = (stat.S_IFREG, stat.S_IFDIR, stat.S_IFLNK)
-"""Sockets, pipes and devices have no content that a download could restore."""
 
 
 class Part(NamedTuple):
@@ -65,29 +62,12 @@ def _inline_place(data: bytes) -> str:
     return INLINE + binascii.b2a_base64(data, newline=False).decode()
 
 
-def _move(outputs: Mapping[str, os.stat_result], target: str) -> None:
-    """Move the outputs below `target`. A directory must come before its content. Raises: OSError."""
-    for name, status in outputs.items():
-        is_directory = stat.S_ISDIR(status.st_mode)
-        directory = name if is_directory else os.path.dirname(name)
-        if not os.path.isdir(f"{target}/{directory}"):
-            os.makedirs(f"{target}/{directory}")
-        if stat.S_ISREG(status.st_mode):
-            os.close(os.open(name, os.O_RDONLY))  # an unreadable file must fail only its own item
-        if not is_directory:  # a directory stays, because it may hold uploaded files too
-            os.rename(name, f"{target}/{name}")
-
-
 class ItemOutcomes:
-    """The outcomes of one report, with the logs and outputs that are not stored yet.
+    """The outcomes of one report, with the logs and outputs that are not stored yet."""
 
-    Outputs wait in the directory `spool`, until `store_spool` stores them and returns the name of their manifest.
-    """
-
-    def __init__(self, spool: str, store_spool: Callable[[], str]) -> None:
+    def __init__(self, spool: Spool) -> None:
         self.count = 0
         self._spool = spool
-        self._store_spool = store_spool
         self._heads: dict[int, Head] = {}
         """By the item's position, which is its call's number."""
         self._report_bytes = 0
@@ -127,16 +107,12 @@ class ItemOutcomes:
 
     def _add_outputs(self, call: int, written: Mapping[str, os.stat_result]) -> None:
         """Move the item's outputs to the spool."""
-        names = [name for name in sorted(written) if stat.S_IFMT(written[name].st_mode) in STORED_KINDS]
-        outputs = {name: written[name] for name in names}
-        if not outputs:
-            return
-        size = sum(status.st_size for status in outputs.values() if stat.S_ISREG(status.st_mode))
+        size = size_of(written)
         if size >= BLOB_BYTES:  # large outputs have their own manifest, whose rejection fails no other item
             self._store_outputs()
-        _move(outputs, f"{self._spool}/{self._heads[call].item}")
-        self._spooled_calls.add(call)
-        self._unstored_bytes += size
+        if self._spool.add(self._heads[call].item, written):
+            self._spooled_calls.add(call)
+            self._unstored_bytes += size
 
     def _add_content(self, call: int, parts: Sequence[Part]) -> None:
         size = sum(part.size for part in parts)
@@ -161,7 +137,7 @@ class ItemOutcomes:
             return
         self._spooled_calls = set()
         try:
-            manifest = self._store_spool()
+            manifest = self._spool.store()
         except Rejected as rejection:
             for call in calls:
                 self._fail(call, rejection)
@@ -169,7 +145,6 @@ class ItemOutcomes:
             place = f"{IN_MANIFEST}{manifest}.0"
             for call in calls:
                 self._heads[call] = self._heads[call]._replace(listing_bytes=1, listing_place=place)
-        shutil.rmtree(self._spool, ignore_errors=True)
 
     def _store_contents(self) -> None:
         """Store the waiting contents as one blob. A rejection fails every item that has its content there."""
@@ -195,4 +170,4 @@ class ItemOutcomes:
         self._heads[call] = Head(head.item, head.exit_code, error=error.lstrip())
         self._waiting_contents.pop(call, None)
         self._spooled_calls.discard(call)
-        shutil.rmtree(f"{self._spool}/{head.item}", ignore_errors=True)
+        self._spool.discard(head.item)

@@ -5,12 +5,13 @@ item. So the items share the worker's directories, and the worker undoes what ea
 
 | After | Undone |
 |---|---|
-| a failed attempt that is retried | processes, shared memory, and the outputs outside the checkpoint |
+| a failed attempt that is retried | processes, shared memory, and all files; after a save, only the declared outputs |
 | an item | processes, shared memory, packages, and all files of the working directory, `home` and `tmp` |
 | an item, with `reuse` | processes, System V shared memory, the outputs and the checkpoint |
 
 Example: item 3 writes `out/a`, `ckpt/step` and `notes`, and fails. Its retry finds `ckpt/step` and `notes`, and fails
-too. The node stores `ckpt/step` for `orch job retry`, and `out/a` goes with the outcome. Item 4 finds none of them.
+too. The node stores `ckpt/step` for `orch job retry`, and the other files go with the outcome. Item 4 finds none.
+With `reuse`, `notes` stays for the later items, and the node stores that file when the worker exits.
 
 The file `running` names the running item. If the worker is killed, that *mark* tells the node whose checkpoint to
 store, and tells the restarted worker which item to blame. `node/task_hooks/items.py` is the node's side.
@@ -18,6 +19,7 @@ store, and tells the restarted worker which item to blame. `node/task_hooks/item
 
 from __future__ import annotations
 
+import functools
 import json
 import os
 import stat
@@ -27,11 +29,13 @@ from contextlib import suppress
 
 assert sys.platform != "win32"
 
+from ..left_out import CODE, HOME, LeftOut  # noqa: E402
 from ..node_api import Rejected, ask_node  # noqa: E402
 from ..processes import kernel  # noqa: E402
 from . import item_rules, leftovers  # noqa: E402
-from .file_changes import BYTECODE, Changes, is_within  # noqa: E402
+from .file_changes import Changes, is_within  # noqa: E402
 from .file_reset import FileReset  # noqa: E402
+from .spool import Spool  # noqa: E402
 
 STATE = "items"
 """The worker's own directory, below `local`."""
@@ -51,7 +55,7 @@ class ItemSpace:
     """The directories, processes and shared memory that the items of one worker use in turns.
 
     For each item, call `begin`, then `prepare_retry` between its attempts, and then `finish`. `modules` are directories
-    below `local`. `outputs` and `checkpoint` are paths from the working directory.
+    below `local`. `outputs` and `checkpoint` are paths from the working directory, and `scratch` from the task's.
     """
 
     def __init__(
@@ -62,6 +66,7 @@ class ItemSpace:
         outputs: Sequence[str] = (),
         checkpoint: str = "",
         reuse: bool = False,
+        scratch: Sequence[str] = (),
     ) -> None:
         local = os.path.realpath(local)
         self.state = f"{local}/{STATE}"
@@ -70,6 +75,7 @@ class ItemSpace:
         self._kills = 0
         """How often the worker was killed during that item."""
         self._reuses = reuse
+        self._left_out = LeftOut(scratch)
         self._local = local
         self._code = f"{local}/code"
         self._outputs = [f"{self._code}/{name}" for name in outputs]
@@ -90,7 +96,8 @@ class ItemSpace:
         description = ask_node("describe")
         self._segments = leftovers.Segments(description.get("ipc_namespace", ""))
         self._packages = leftovers.ChangedPackages(local)
-        self._strays = leftovers.StrayFiles(f"{self.state}/strays")
+        spool = f"{self.state}/outputs"
+        self.spool = Spool(spool, functools.partial(ask_node, "store_outputs", paths=[self.for_node(spool)]))
         owns_shared_memory = description.get("owns_shared_memory") and os.path.isdir(SHARED_MEMORY)
         self._memory = [SHARED_MEMORY] if owns_shared_memory else []
         stamps = description.get("uploaded", {})
@@ -126,16 +133,20 @@ class ItemSpace:
         os.pwrite(self._mark, MARK % (RUNNING, position, index, kills), 0)
 
     def prepare_retry(self, *, was_killed: bool) -> None:
-        """Prepare the next attempt of a failed item. Like a restarted run, that attempt finds the item's files."""
+        """Prepare the next attempt of a failed item. Like a restarted run, that starts over unless it has a save."""
+        changes = self._end_attempt()
+        has_saved = changes is not None and self._touches_checkpoint(changes)
+        starts_over = not (self._reuses or self._is_checkpoint_restored or has_saved)
 
         def is_reset(path: str) -> bool:
             return is_within(path, [*self._outputs, *self._memory]) and not is_within(path, [self._checkpoint])
 
-        changes = self._end_attempt()
-        if changes:
+        if changes and starts_over:
+            self._files.undo(changes)
+        elif changes:
             self._files.undo_part(changes, is_reset)
+        if changes:
             self._enter_working_directory()
-        has_saved = changes is not None and self._touches_checkpoint(changes)
         if self._is_checkpoint_restored or has_saved:
             ending = item_rules.checkpoint_ending(has_failed=True, was_killed=was_killed)
             try:  # the node decides whether the attempt starts from an earlier save
@@ -148,7 +159,7 @@ class ItemSpace:
     ) -> None:
         """Store the item's checkpoint, hand over its outputs, and undo its changes.
 
-        `take_outputs` gets what the item wrote below the outputs, by name, and may move the files away.
+        `take_outputs` gets the item's files by their paths from the working directory, and may move them away.
         """
         changes = self._end_attempt()
         if changes:
@@ -161,19 +172,28 @@ class ItemSpace:
             return
         outputs = {}
         for path, status in changes.written.items():
-            if is_within(path, self._outputs):
-                outputs[path.removeprefix(f"{self._code}/")] = status
+            if is_within(path, self._outputs) or self._is_other_result(path, status):
+                is_in_code = is_within(path, [self._code])
+                name = path.removeprefix(f"{self._code}/") if is_in_code else ".." + path.removeprefix(self._local)
+                outputs[name] = status
         if outputs:
             self._enter_working_directory()
         take_outputs(outputs)
         self._reset(changes)
 
-    def close(self) -> None:
-        """Put back the files that no output names, so that the node tells the user of those files.
-
-        The checkpoint and the outputs of an item that has not finished stay in place, for the node to store.
-        """
-        self._strays.put_back()
+    def _is_other_result(self, path: str, status: os.stat_result) -> bool:
+        """Whether a written file outside the declared outputs goes with the item's outcome."""
+        if self._reuses or stat.S_ISDIR(status.st_mode) or is_within(path, [self._checkpoint]):
+            return False
+        name = self.for_node(path)
+        before = self._files.stamp_before(path)
+        if not name.startswith((f"{CODE}/", f"{HOME}/")):
+            return False
+        if before is None:
+            return not self._left_out.has(name)
+        # `chmod` and a new hard link change a file's status, but not its content.
+        is_same = (before.inode, before.size, before.mtime_ns) == (status.st_ino, status.st_size, status.st_mtime_ns)
+        return not is_same and not self._left_out.has(name, is_uploaded=name.startswith(CODE))
 
     def _own_directories(self, modules: Sequence[str]) -> list[str]:
         """The directories to reset. They belong to this task alone, so none is a link or lies on a volume."""
@@ -199,7 +219,11 @@ class ItemSpace:
             if state in (RUNNING, KILLED):
                 self.interrupted = [int(position)]
                 self._kills = int(kills) + 1
-        paths = {"checkpoint": self.for_node(self._checkpoint), "outputs": list(map(self.for_node, self._outputs))}
+        paths = {
+            "checkpoint": self.for_node(self._checkpoint),
+            "outputs": list(map(self.for_node, self._outputs)),
+            "takes_all": not self._reuses,
+        }
         os.pwrite(self._mark, MARK % (IDLE, 0, 0, 0) + json.dumps(paths).encode(), 0)
 
     def _fetch_uploads(self, paths: Sequence[str]) -> None:
@@ -254,10 +278,6 @@ class ItemSpace:
         if self._reuses:
             self._files.undo_part(changes, lambda path: is_within(path, declared))
         else:
-            for path, status in changes.written.items():
-                is_stray = is_within(path, [self._code]) and not is_within(path, declared)
-                if is_stray and stat.S_ISREG(status.st_mode) and f"/{BYTECODE}/" not in path:
-                    self._strays.hide(path)
             self._files.undo(changes)
         self._enter_working_directory()
 

@@ -15,7 +15,6 @@ import bisect
 import functools
 import itertools
 import os
-import shutil
 import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -23,7 +22,7 @@ from pathlib import Path
 assert sys.platform != "win32"
 
 from ..calls.claims import Claims, exit_on_faulty_disk  # noqa: E402
-from ..node_api import Rejected, ask_node  # noqa: E402
+from ..node_api import Rejected  # noqa: E402
 from ..pasting import shell_command  # noqa: E402
 from ..plan import Plan  # noqa: E402
 from . import item_plan  # noqa: E402
@@ -50,13 +49,14 @@ class ItemWorker:
         self._first_positions = [0, *itertools.accumulate(map(len, self._ranges))]
         """The position of each range's first item, and then the number of all items."""
         self._space = ItemSpace(
-            str(local), outputs=self._array["outputs"], checkpoint=self._array["checkpoint"], reuse="reuse" in plan
+            str(local),
+            outputs=self._array["outputs"],
+            checkpoint=self._array["checkpoint"],
+            reuse="reuse" in plan,
+            scratch=plan.get("scratch", ()),
         )
         self._variables = {**os.environb, b"ORCH_ARRAY_SIZE": b"%d" % self._first_positions[-1]}
-        spool = f"{self._space.state}/outputs"
-        shutil.rmtree(spool, ignore_errors=True)  # the items whose outputs a killed worker has left there run again
-        store_spool = functools.partial(ask_node, "store_outputs", paths=[self._space.for_node(spool)])
-        self._claims = Claims(lambda: ItemOutcomes(spool, store_spool))
+        self._claims = Claims(lambda: ItemOutcomes(self._space.spool))
         self._process = ItemProcess(command, local, self._tick, plan["stop"])
 
     def run(self) -> int:
@@ -74,7 +74,6 @@ class ItemWorker:
             self._claims.release()
             print(f"the worker cannot prepare the next item: {error}", file=sys.stderr)
             return item_plan.WORKER_FAULT
-        self._space.close()
         if stops:
             self._claims.release_at_stop(holding=[position])
             return SIGNALLED + stops[0]

@@ -1,10 +1,9 @@
-"""What an item leaves behind besides its results: processes, System V shared memory, packages and stray files."""
+"""What an item leaves behind besides its results: processes, System V shared memory and packages."""
 
 from __future__ import annotations
 
 import json
 import os
-import shutil
 import signal
 import stat
 import sys
@@ -20,9 +19,6 @@ assert sys.platform != "win32"
 POLL_SECONDS = 0.005
 EXIT_SECONDS = 0.25
 """A helper such as the resource tracker of `multiprocessing` cleans up after its parent has exited."""
-MAX_STRAY_FILES = 10_000
-MAX_STRAY_BYTES = 256 << 20
-"""The file that crosses this limit is still kept, so that a single large file is named too."""
 
 
 def end_descendants() -> None:
@@ -91,40 +87,3 @@ class ChangedPackages:
         is_untouched = self._watcher is not None and self._watcher.take() == set()
         if not is_untouched and self._reset.restore():
             self._watch()
-
-
-class StrayFiles:
-    """Hides the files that no output names from later items.
-
-    The last version of each file returns when the worker ends, so that the node names these files as it does for a run.
-    """
-
-    def __init__(self, directory: str) -> None:
-        self._directory = directory
-        self._places: dict[str, str] = {}
-        self._size = 0
-        self._has_warned = False
-        shutil.rmtree(directory, ignore_errors=True)
-        os.makedirs(directory, exist_ok=True)
-
-    def hide(self, path: str) -> None:
-        """A file beyond the limits stays in place, and the reset deletes that file."""
-        with suppress(OSError):
-            if path in self._places:
-                self._size -= os.lstat(self._places[path]).st_size
-                os.unlink(self._places[path])  # ext4 would write a file to disk that replaces another file
-            elif len(self._places) >= MAX_STRAY_FILES or self._size >= MAX_STRAY_BYTES:
-                if not self._has_warned:
-                    print(f"warning: {path!r} and further files that no output names are deleted", file=sys.stderr)
-                    self._has_warned = True
-                return
-            self._size += os.lstat(path).st_size
-            os.rename(path, self._places.setdefault(path, f"{self._directory}/{len(self._places)}"))
-
-    def put_back(self) -> None:
-        for path, place in self._places.items():
-            parent = os.path.dirname(path)
-            with suppress(OSError, RecursionError):
-                if os.path.realpath(parent) == parent:
-                    os.makedirs(parent, exist_ok=True)
-                    os.replace(place, path)

@@ -77,7 +77,8 @@ def test_a_running_generation_stores_no_exit_and_the_first_start_is_no_restart()
     assert lineage.started(Lineage(), 5).restarts == 0
 
 
-def test_the_digest_of_a_tree_ignores_order_and_new_files_outside_the_outputs():
+def test_the_digest_of_a_tree_ignores_order_but_no_new_file():
     a, b = Entry(b"a"), Entry(b"b")
     first = Manifest(entries=(a, b), removed=(a, b))
-    assert tree_digest(first) == tree_digest(Manifest(entries=(b, a), removed=(b, a), edited=(Entry(b"new"),)))
+    assert tree_digest(first) == tree_digest(Manifest(entries=(b, a), removed=(b, a)))
+    assert tree_digest(first) != tree_digest(Manifest(entries=(a, b), removed=(a, b), edited=(Entry(b"new"),)))

@@ -51,18 +51,17 @@ def test_a_generation_has_what_the_run_did_to_its_upload_in_any_attempt(run):
     assert ([entry.path for entry in manifest.new_files], manifest.left_count) == ([b"local/code/model.pt"], 0)
 
 
-def test_files_that_disk_pressure_deletes_are_not_named_as_left(run):
+def test_small_files_outlast_disk_pressure(run):
     run.start('write("junk"), write("c/step"), wait("never")', {"script": b""})
     wait_until(lambda: "c/step" in run.files())
     runner = run.runner()
     node = run.world.parts.nodes[run.allocs()[0]["NodeName"]].client
     node._disk_watch._evict(runner, Disk(runner.folders.root, Pool.DISK), "low")
     wait_until(lambda: runner.is_finished and not (runner.folders.task("main") / "local/code/junk").exists())
-    assert run.manifest().left_count == 0
+    assert [entry.path for entry in run.manifest().edited] == [b"local/code/junk"]
 
 
-def test_edits_outlast_an_attempt_and_those_past_the_limit_are_named(run, monkeypatch):
-    monkeypatch.setattr("orch.node.run_data.tasks.undeclared.EDITED_BYTES", 100)
+def test_edits_outlast_an_attempt_and_deletions_are_named(run):
     code = """
         if os.path.exists("c/step"):
             print(read("first"), read("c/latest"))
@@ -76,39 +75,14 @@ def test_edits_outlast_an_attempt_and_those_past_the_limit_are_named(run, monkey
     wait_until(lambda: "c/step" in run.files())
     run.move()
     run.end()
-    assert run.log() == "old 7\n"
+    assert run.log() == "x 7\n"
     manifest = run.manifest()
-    assert [(entry.path[11:], entry.size) for entry in manifest.edited] == [(b"first", 1), (b"second", 3)]
-    assert manifest.unstored == (b"local/code/gone", b"local/code/large")
-
-
-def test_new_files_get_the_room_that_the_edits_leave(run, monkeypatch):
-    monkeypatch.setattr("orch.node.run_data.tasks.undeclared.EDITED_BYTES", 100)
-    run.start('write("notes", "x" * 80), write("small", "x" * 20), write("medium", "x" * 30)', {"notes": b"old"})
-    run.end()
-    manifest = run.manifest()
-    assert [[entry.path[11:] for entry in part] for part in (manifest.edited_uploads, manifest.new_files)] == [
-        [b"notes"],
-        [b"small"],
+    assert [(entry.path[11:], entry.size) for entry in manifest.edited] == [
+        (b"first", 1),
+        (b"large", 200),
+        (b"second", 3),
     ]
-    assert manifest.left == (b"local/code/medium",)
-
-
-def test_new_files_past_the_quota_do_not_cost_the_edits(run):
-    run.limit(100_000)
-    run.start('write("model", os.urandom(100_000).hex()), write("notes")', {"notes": b"old"})
-    run.end()
-    manifest = run.manifest()
-    assert ([entry.path[11:] for entry in manifest.edited], manifest.left) == ([b"notes"], (b"local/code/model",))
-
-
-def test_new_files_take_no_room_under_a_quota(run):
-    """The outputs and uploads of later runs may need all of that room."""
-    run.limit(10_000_000)
-    run.start('write("model")', {"notes": b"old"})
-    run.end()
-    manifest = run.manifest()
-    assert (list(manifest.edited), manifest.left) == ([], (b"local/code/model",))
+    assert manifest.unstored == (b"local/code/gone",)
 
 
 def test_an_edited_lock_is_stored(run):

@@ -7,7 +7,6 @@ from msgspec.structs import replace
 from orch.core.lifecycle.events import STORE_FAILURE
 from orch.core.lifecycle.restart import ExitResult
 from orch.core.run_data import protocol
-from orch.core.run_data.protocol import JobData
 from orch.model.errors import BadRequest, ChunksMissing, Unavailable
 from orch.model.run_data.stored import FINAL_NUMBER
 from orch.node.run_data.tasks import publishing
@@ -295,16 +294,16 @@ EDITED, NEW = (b"local/code/main.py",), (b"local/code/plot",)
 
 
 @cases(
-    "takes, fills_disk, expected",
-    edits_and_new_files=(None, False, ({"main.py": "edited", "plot": "new"}, (), ())),
-    servers_that_take_no_new_files=(JobData(), False, ({"main.py": "edited"}, NEW, ())),
-    eviction_for_disk_space=(None, True, ({"main.py": "edited"}, (), ())),
+    "fills_disk, expected",
+    a_usual_exit=(False, ({"main.py": "edited", "plot": "x" * (10 << 20)}, (), ())),
+    an_eviction_for_disk_space=(True, ({"main.py": "edited"}, NEW, ())),
 )
-def test_what_is_stored_or_named_outside_the_outputs(runs, takes, fills_disk, expected):
-    task = runs.start(OUTPUT, {"main.py": "uploaded", "same.py": "uploaded"})
-    task.write({"main.py": "edited", "plot": "new", "out": "1"})
+def test_what_is_stored_or_named_outside_the_outputs_after(runs, fills_disk, expected):
+    upload = {"main.py": "uploaded", "same.py": "uploaded"}
+    logs = {"LogConfig": {"MaxFiles": 1, "MaxFileSizeMB": 1}}
+    task = runs.start(OUTPUT, upload, task=logs, group={"EphemeralDisk": {"SizeMB": 10}})
+    task.write({"main.py": "edited", "plot": "x" * (10 << 20), "out": "1"})
     task.alloc.fills_disk = fills_disk
-    runs.before_request = lambda method: takes if method is protocol.DESCRIBE else None
     assert (task.exit(), runs.saves(), undeclared_files(runs)) == (ExitResult(), [{"out": "1"}], expected)
 
 
@@ -316,13 +315,13 @@ def test_an_edit_beyond_the_limit_does_not_cost_the_outputs(runs):
 
 
 def test_the_next_attempt_starts_from_the_upload_and_still_stores_the_earlier_edits(runs):
-    task = runs.start(CHECKPOINT, {"main.py": "uploaded"})
+    task = runs.start(CHECKPOINT | OUTPUT, {"main.py": "uploaded"})
     task.write({"main.py": "edited", "plot": "new", "c/model": "1"})
     task.exit()
     (task,) = runs.replace(task)
     assert task.files() == {"main.py": "uploaded", "c/model": "1"}
     task.exit()
-    assert undeclared_files(runs)[0] == {"main.py": "edited"}
+    assert undeclared_files(runs)[0] == {"main.py": "edited", "plot": "new"}
 
 
 def test_outputs_edits_and_new_files_never_share_a_chunk(runs):
@@ -411,7 +410,7 @@ def test_a_process_that_outlives_the_task_and_keeps_writing_does_not_cost_the_ou
     task = runs.start(OUTPUT, {"main.py": "uploaded"})
     task.write({"main.py": "edited", "plot": "new", "out/run.log": "x"})
     before_each_call(monkeypatch, Uploader, "commit", write)
-    assert (task.exit(), runs.saves()) == (ExitResult(), [{"out/run.log": "xx"}])
+    assert (task.exit(), runs.saves()) == (ExitResult(), [{"out/run.log": "x" * FINAL_TRIES}])
     assert undeclared_files(runs) == ({"main.py": "edited"}, NEW, ())
 
 

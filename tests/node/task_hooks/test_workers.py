@@ -11,6 +11,7 @@ import pytest
 from orch.common.platform import handles
 from orch.core.lifecycle.restart import ExitResult
 from orch.core.run_data import protocol
+from orch.core.run_data.item_manifests import changes_by_item
 from orch.core.run_data.lineage import UNDECLARED
 from orch.model.errors import Unavailable
 from orch.model.run_data.generations import id_of
@@ -20,6 +21,7 @@ from orch.node.task_hooks.items import ItemsHook
 from orch.node.task_hooks.results import ResultsHook
 from tests.support import run_blocks
 from tests.support.cases import cases
+from tests.support.store_world import noise
 
 ARRAY = run_blocks.array(9)
 SAVED = "local/checkpoint/item-7/step"
@@ -79,7 +81,63 @@ def test_a_result_is_acknowledged_only_after_its_commit(runs, start, ask):
             raise Unavailable("away")
 
     runs.before_request = fail_commit
+    task.context.cancellation.set()
     assert ask(task, b"other") == f"{Unavailable.status} away"
+
+
+def free_room_after_a_wait(runs, task, size):
+    """The limit goes once the task's status has said why the task waits."""
+    runs.limit(size)
+
+    def raise_limit(_):
+        if any("max_stored_bytes" in text for text in task.messages()):
+            runs.limit(0)
+
+    runs.before_request = raise_limit
+
+
+def test_a_result_waits_for_room(runs, start, ask):
+    task = start(ResultsHook)
+    free_room_after_a_wait(runs, task, 5000)
+    assert ask(task, noise(9000)).startswith("200 ")
+    assert task.messages()[-1] == "The worker has stored its results"
+
+
+STORE = {"action": "store_outputs", "paths": ["local/spool"]}
+
+
+def test_the_files_of_items_wait_for_room(runs, start, ask):
+    task = start()
+    task.write({"../spool/7/model": (model := noise(9000).hex())})
+    free_room_after_a_wait(runs, task, 5000)
+    assert ask(task, STORE).startswith("200 ")
+    assert runs.files_of(runs.manifest(runs.committed[-1]).entries) == {"7/model": model}
+
+
+def test_a_stopped_worker_at_the_limit_gets_no_rejection_that_would_fail_its_items(runs, start, ask):
+    task = start()
+    task.write({"../spool/7/model": noise(9000).hex()})
+    runs.limit(5000)
+    task.alloc.cancellation.set()
+    assert ask(task, STORE).startswith(f"{Unavailable.status} ")
+
+
+def test_the_other_files_of_items_are_kept_where_they_fit(runs, start, ask):
+    task = start(block=run_blocks.array(9, Outputs=["out"]))
+    task.write({"../spool/7/out/a": "1", "../spool/7/plot": "2", "../spool/7/model": noise(9000).hex()})
+    runs.limit(5000)
+    assert ask(task, STORE).startswith("200 ")
+    manifest = runs.manifest(runs.committed[-1])
+    assert (runs.files_of(manifest.entries), manifest.left) == ({"7/out/a": "1", "7/plot": "2"}, (b"7/model",))
+    assert [entry.path for entry in changes_by_item(manifest, ["out"])[7]] == [b"plot"]
+
+
+def test_an_interrupted_item_keeps_all_that_it_wrote(runs, start):
+    task = start()
+    mark = json.dumps({"checkpoint": "local/code/c", "outputs": [], "takes_all": True})
+    task.write({"../items/running": f"R 2 7 0\n{mark}", "c/step": "1", "model": "2", "../home/log": "3"})
+    task.exit(was_stopped=True)
+    assert {SAVED: "1", "interrupted/7/model": "2", "interrupted/7/home/log": "3"}.items() <= runs.saves()[-1].items()
 
 
 def test_a_worker_does_not_repeat_a_request_that_would_fail_again(runs, start, ask, monkeypatch):

@@ -11,7 +11,6 @@ from pathlib import Path
 import pytest
 
 from orch.task.items.file_reset import FileReset
-from orch.task.items.leftovers import StrayFiles
 from orch.task.processes import kernel
 from tests.support.marks import needs_root
 
@@ -115,26 +114,3 @@ def test_bytecode_stays_only_while_its_source_is_unchanged(start, tmp_path):
     source.write_text("edited = 1")
     reset.undo(reset.changes())
     assert not bytecode.parent.exists()
-
-
-def test_a_stray_file_does_not_return_through_a_link(tmp_path):
-    strays = StrayFiles(str(tmp_path / "strays"))
-    (tmp_path / "runs").mkdir()
-    (tmp_path / "runs/a").touch()
-    strays.hide(str(tmp_path / "runs/a"))
-    (tmp_path / "runs").rename(tmp_path / "volume")
-    (tmp_path / "runs").symlink_to("volume")
-    strays.put_back()
-    assert not list((tmp_path / "volume").iterdir())
-
-
-def test_stray_files_do_not_fill_the_disk(tmp_path, capsys):
-    strays = StrayFiles(str(tmp_path / "strays"))
-    for name in "aaabcd":
-        with (tmp_path / name).open("w") as file:
-            file.truncate(200 << 20)
-        strays.hide(str(tmp_path / name))
-        (tmp_path / name).unlink(missing_ok=True)
-    strays.put_back()
-    assert sorted(path.name for path in tmp_path.glob("?")) == ["a", "b"]
-    assert capsys.readouterr().err.count("are deleted") == 1

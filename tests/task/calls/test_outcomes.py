@@ -12,6 +12,7 @@ from orch.task.calls import heads, outcomes
 from orch.task.items import item_outcomes
 from orch.task.items.item_outcomes import BLOB_BYTES, INLINE_BYTES, ItemOutcomes, Part
 from orch.task.items.item_record import Head
+from orch.task.items.spool import Spool
 from orch.task.node_api import Rejected
 
 pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="needs POSIX")
@@ -24,7 +25,7 @@ class Store:
         self.limit = 1 << 40
         self.blobs = {}
         self.manifests = {}
-        self.items = ItemOutcomes("spool", self.store_spool)
+        self.items = ItemOutcomes(Spool("spool", self.store_spool))
 
     def store(self, values):
         content = b"".join(values)

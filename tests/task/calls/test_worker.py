@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from orch.model.runs.item_records import files_of
 from tests.support.cases import cases
 from tests.support.projects import write
 from tests.support.wait import wait_until
@@ -23,10 +24,41 @@ from tests.task.small_functions import counted, function
     ],
 )
 def test_a_calls_outcome_is_that_of_its_last_attempt(bench, ending, plan, attempts, error):
-    assert bench.start_calls(function(f"count('attempts') and ({ending})"), **plan).finish() == bool(error)
+    call = function(f"number or count('attempts') and ({ending})")
+    assert bench.start_calls(call, 2, **plan).finish() == bool(error)
     assert (counted(bench, "attempts"), bench.outcomes[0].is_error) == (attempts, bool(error))
     assert error in bench.value() if error else bench.value() == 1
     assert ("call 0 has failed" in bench.stderr) == ("orch job logs -stderr job" in bench.stderr) == bool(error)
+
+
+def test_each_attempt_at_a_single_call_is_a_start_of_the_task(bench):
+    """The node resets the files between two starts."""
+    call = function("count('attempts') and fail()")
+    for attempts in (1, 2, 3):
+        assert bench.start_calls(call, retries=2).finish() == 1
+        assert (counted(bench, "attempts"), bool(bench.outcomes)) == (attempts, attempts == 3)
+    assert "ValueError: diverged" in bench.value()
+
+
+def test_the_retry_of_a_maps_call_starts_from_the_upload(bench):
+    call = function("number or [open('rows', 'a').write('row'), count('attempts') == 2 or fail()]")
+    assert bench.start_calls(call, 2, retries=1).finish() == 0
+    assert bench.stored_files() == {"0/rows": "row"}
+
+
+def test_the_outcome_of_a_maps_call_names_its_files(bench):
+    call = function("number and open('model', 'w').write(str(number)) and [bytes(9000), number == 2 and fail()]")
+    bench.start_calls(call, 3).finish()
+    assert (bench.value(0), bench.value(1)[0], "diverged" in bench.value(2)) == (0, bytes(9000), True)
+    assert files_of(bench.outcomes[0]) == (0, "")
+    for index, blob in map(files_of, (bench.outcomes[1], bench.outcomes[2])):
+        assert bench.manifests[int(blob.removeprefix("manifest-")) - 1][f"{index}/model"] == str(index)
+
+
+def test_a_maps_call_fails_if_its_files_are_rejected(bench):
+    bench.rejected = {"store_outputs"}
+    assert bench.start_calls(function("number and open('model', 'w').close()"), 2).finish() == 1
+    assert bench.value(0) == 0 and "the call's files cannot be stored" in bench.value(1)
 
 
 @pytest.mark.parametrize("reuse", [False, True])
@@ -110,11 +142,11 @@ def test_a_call_that_succeeds_stores_its_checkpoint_only_if_the_node_has_a_save(
     assert bench.requests == [("store", 0, "deliberate", True)]
 
 
-def test_the_modules_of_a_map_are_reset_and_its_stray_files_return(bench):
+def test_the_modules_of_a_map_are_reset_and_are_no_results(bench):
     write(bench.local, {"lib/own/a.py": ""})
-    call = function("os.listdir('../lib/own'), [open(name, 'w').close() for name in ('../lib/own/new', 'stray')]")
+    call = function("os.listdir('../lib/own'), [open(name, 'w').close() for name in ('../lib/own/new', 'own')]")
     bench.start_calls(call, 2, paths=["lib/own"]).finish()
-    assert bench.value(1)[0] == ["a.py"] and (bench.code / "stray").exists()
+    assert bench.value(1)[0] == ["a.py"] and bench.stored_files().keys() == {"0/own", "1/own"}
 
 
 @pytest.mark.parametrize("reuse", [False, True])

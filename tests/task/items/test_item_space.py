@@ -87,7 +87,7 @@ def test_processes_and_segments_end_after_each_attempt(node, local):
 def test_the_mark_names_the_item_until_its_checkpoint_is_stored(node, local):
     space = ItemSpace(str(local), outputs=["out"], checkpoint="ckpt")
     paths = json.loads((local / "items/running").read_text().splitlines()[1])
-    assert paths == {"checkpoint": "local/code/ckpt", "outputs": ["local/code/out"]}
+    assert paths == {"checkpoint": "local/code/ckpt", "outputs": ["local/code/out"], "takes_all": True}
     assert os.environ["ORCH_CHECKPOINT_DIR"] == f"{local}/code/ckpt"
     space.begin(2, 70, has_checkpoint=True)
     assert mark(local) == ["R", "2", "70", "0"]
@@ -196,22 +196,26 @@ def test_outputs_are_named_from_the_working_directory_even_after_its_replacement
         found.update({name: Path(name).exists() for name in outputs})
 
     space.finish(take, has_failed=False, was_killed=False)
-    assert found == {"out": True, "out/a": True}
+    assert found == {"out": True, "out/a": True, "outside": True}
     shutil.rmtree(local / "code")
     finish(space)
     assert str(Path.cwd()) == f"{local}/code"
 
 
-def test_only_stray_files_of_the_working_directory_return_at_the_end(node, local):
+def test_an_items_files_are_all_but_its_checkpoint_and_the_by_products(node, local):
     space = ItemSpace(str(local), outputs=["out"], checkpoint="ckpt")
-    others = ("code/out/a", "code/ckpt/a", "code/__pycache__/a.pyc", "home/a")
     (local / "code/link").symlink_to("a")
-    run_item(space, local, dict.fromkeys(("code/runs/stray", *others), ""))
+    written = ("code/runs/a", "code/out/a", "code/ckpt/a", "code/__pycache__/a.pyc", "home/a", "home/.a", "../tmp/a")
+    assert run_item(space, local, dict.fromkeys(written, "")) == ["../home/a", "link", "out", "out/a", "runs/a"]
     assert entries() == ["ckpt"]
-    space.close()
-    assert [name for name in ("code/runs/stray", "code/link", *others) if os.path.lexists(local / name)] == [
-        "code/runs/stray"
-    ]
+
+
+@cases("saved, found", without_a_save=({}, []), after_a_save=({"code/ckpt/step": ""}, ["code/rows", "home/rows"]))
+def test_what_a_retry_finds(node, local, saved, found):
+    space = ItemSpace(str(local), checkpoint="ckpt")
+    write(local, {"code/rows": "", "home/rows": "", **saved})
+    space.prepare_retry(was_killed=False)
+    assert [name for name in ("code/rows", "home/rows") if (local / name).exists()] == found
 
 
 @pytest.mark.parametrize("reuse", [False, True])

@@ -126,11 +126,23 @@ def test_what_a_later_attempt_finds(bench, settings, found):
     assert bench.log(max(bench.outcomes)).split() == found.split()
 
 
-def test_an_uploaded_file_is_restored_and_a_stray_file_returns_at_the_end(bench):
+def test_an_uploaded_file_is_restored_and_each_item_keeps_what_it_wrote(bench):
     (bench.code / "data").write_text("uploaded\n")
-    bench.start_array("cat data; ls; echo $i > data; echo $i > stray", ranges=TWO).finish()
+    bench.start_array("cat data; ls; echo $i > data; echo $i > model", ranges=TWO, outputs=[]).finish()
     assert bench.log(0) == bench.log(1) == "uploaded\ndata\n"
-    assert (bench.code / "stray").read_text() == "1\n"
+    assert bench.stored_files() == {f"{index}/{name}": f"{index}\n" for index in (0, 1) for name in ("data", "model")}
+
+
+def test_an_item_keeps_its_home_but_no_by_product_and_no_scratch(bench):
+    (bench.code / "run.sh").write_text("")
+    script = "chmod +x run.sh; mkdir tmp __pycache__; touch tmp/a __pycache__/a tmp2 ~/model ~/.netrc ~/big"
+    bench.start_array(script, outputs=[], plan={"scratch": ["local/code/tmp", "local/home/big"]}).finish()
+    assert bench.stored_files().keys() == {"0/tmp2", "0/home/model"}
+
+
+def test_with_reuse_only_the_declared_outputs_leave_the_worker(bench):
+    bench.start_array("mkdir out; touch out/a; echo $i >> log", ranges=TWO, plan={"reuse": True}).finish()
+    assert (bench.stored_files().keys(), (bench.code / "log").read_text()) == ({"0/out/a", "1/out/a"}, "0\n1\n")
 
 
 def test_a_process_that_an_item_leaves_is_killed_before_the_next_item(bench):
@@ -174,9 +186,9 @@ def test_a_checkpoint_that_is_not_stored_is_a_warning(bench):
     assert "warning: the checkpoint of item 0 is not stored" in bench.stderr
 
 
-def test_the_declared_outputs_are_in_a_manifest(bench):
+def test_the_declared_outputs_and_the_other_files_are_in_a_manifest(bench):
     bench.start_array("mkdir out; echo $i > out/a; touch other", ranges=[(7, 8, 1)]).finish()
-    assert bench.manifests == [{"7/out/a": "7\n"}]
+    assert bench.manifests == [{"7/out/a": "7\n", "7/other": ""}]
     assert bench.item().manifest and bench.item().listing_bytes
 
 
@@ -263,12 +275,12 @@ def test_a_stop_reports_the_earlier_items_before_the_running_item_ends(bench):
     assert bench.finish() == 128 + signal.SIGTERM
 
 
-def test_the_runs_own_kill_signal_stops_the_worker_and_stray_files_return(bench):
+def test_the_runs_own_kill_signal_stops_the_worker_which_stores_the_finished_items(bench):
     bench.environment["ORCH_KILL_SIGNAL"] = "SIGUSR1"
-    bench.start_array(f"[ $i = 0 ] && touch stray && exit; {FOREVER}", ranges=TWO).await_file("started")
+    bench.start_array(f"[ $i = 0 ] && touch model && exit; {FOREVER}", ranges=TWO).await_file("started")
     bench.process.send_signal(signal.SIGUSR1)
     assert (bench.finish(), list(bench.outcomes), bench.claims()) == (128 + signal.SIGUSR1, [0], (1,))
-    assert (bench.code / "stray").exists()
+    assert bench.stored_files() == {"0/model": ""}
 
 
 @pytest.mark.parametrize("is_cancelled", [False, True])

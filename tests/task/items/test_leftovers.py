@@ -1,4 +1,4 @@
-"""Whose shared memory a worker removes, and the limit on the number of stray files."""
+"""Whose shared memory a worker removes, and which processes it ends."""
 
 import ctypes
 import signal
@@ -8,11 +8,9 @@ from types import SimpleNamespace
 import pytest
 
 from orch.task.items import leftovers
-from orch.task.items.leftovers import Segments, StrayFiles
+from orch.task.items.leftovers import Segments
 from orch.task.processes import kernel
 from tests.support.cases import cases
-from tests.support.projects import write
-from tests.task.this_process import entries
 
 
 @pytest.fixture
@@ -39,19 +37,6 @@ def test_removal_of_a_segment_in_the(segment, monkeypatch, node_namespace, is_re
     monkeypatch.setattr(kernel, "remove_segment", lambda number: number == segment and remove(number))  # no other's
     Segments(node_namespace()).remove_all()
     assert exists(segment) != is_removed
-
-
-def test_the_last_versions_of_a_limited_number_of_stray_files_return(local, monkeypatch):
-    monkeypatch.setattr(leftovers, "MAX_STRAY_FILES", 2)
-    write(local, {"strays/of-an-earlier-start": ""})
-    strays = StrayFiles(f"{local}/strays")
-    for version, name in enumerate("abca"):
-        write(local, {f"code/{name}": str(version)})
-        strays.hide(f"{local}/code/{name}")
-    assert entries() == ["c"]
-    strays.put_back()
-    assert [Path(name).read_text() for name in "ab"] == ["3", "1"]
-    assert entries(local / "strays") == []
 
 
 def test_a_process_of_another_user_does_not_hold_up_the_worker(monkeypatch):

@@ -137,11 +137,21 @@ class OwnSettings(TypedDict, total=False):
     outputs: Annotated[
         Paths,
         Setting(
-            "File or directory to download when the run ends.",
+            "File or directory to download when the run ends. Default: all that it writes is kept.",
             "output path",
             "texts",
             section="Files and data",
             not_for=("endpoint", "kept worker"),
+        ),
+    ]
+    scratch: Annotated[
+        Paths,
+        Setting(
+            "File or directory that the run writes but does not keep; '~/NAME' is in its home.",
+            "scratch path",
+            "texts",
+            section="Files and data",
+            not_for=("endpoint",),
         ),
     ]
     inputs: Annotated[

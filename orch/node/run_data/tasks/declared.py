@@ -15,6 +15,7 @@ from orch.model.allocs.gang import rank_of
 from orch.model.jobs.job import Task
 from orch.model.run_data.data_refs import ITEMS, inputs_of, published_by
 from orch.model.run_data.stored import Part
+from orch.model.runs.kinds import array_outputs, has_items, has_result, has_upload
 from orch.node.state.context import TaskContext
 
 
@@ -29,6 +30,21 @@ def paths_of(task: Task) -> Paths:
 def declared_outputs(task: Task) -> tuple[bytes, ...]:
     """The outputs for downloads. A published path is stored and restored like an output."""
     return () if task.orch is None else tuple(map(_normal, task.orch.outputs))
+
+
+def keeps_written_files(context: TaskContext) -> bool:
+    """Whether the task is that of a run which ends, and so also keeps what it writes outside the declared paths."""
+    return has_upload(context.alloc.job) and has_result(context.alloc.job)
+
+
+def keeps_all(context: TaskContext) -> bool:
+    """Whether all new and changed files are outputs, because the run declares none."""
+    return keeps_written_files(context) and not (declared_outputs(context.task) or array_outputs(context.alloc.job))
+
+
+def scratch_paths(context: TaskContext) -> tuple[str, ...]:
+    run = context.alloc.job.run
+    return () if run is None else run.scratch
 
 
 def published_paths(task: Task) -> dict[str, bytes]:
@@ -71,13 +87,19 @@ def works_of(context: TaskContext) -> list[str]:
     if inputs := inputs_of(context.task):
         fields.append(list(map(str, inputs)))
     described = [run_meta.hashed_meta(context.alloc.job), fields]
+    lists = lists or [()]  # a map's worker declares neither
     texts = (msgspec.json.encode([described, list(map(os.fsdecode, names))], order="sorted") for names in lists)
     return [hashlib.sha256(text).hexdigest() for text in texts]
 
 
 def _slot_of(context: TaskContext) -> str:
-    """What the generations of one task share with those of its replacements. A whole gang has one slot."""
+    """What the generations of one task share with those of its replacements. A whole gang has one slot.
+
+    A worker's replacement makes other calls, so its files must not supersede those of the worker.
+    """
     alloc = context.alloc.alloc
+    if has_items(context.alloc.job):
+        return hashlib.sha256(f"{alloc.id}/{context.name}".encode()).hexdigest()[:8]
     node_id = alloc.node_id if context.alloc.job.type in ("system", "sysbatch") else ""
     owner = f"{alloc.name}/{node_id}" if alloc.gang is None else ""
     return hashlib.sha256(f"{owner}/{context.name}".encode()).hexdigest()[:8]

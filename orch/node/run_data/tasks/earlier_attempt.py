@@ -18,8 +18,9 @@ from orch.model.runs.kinds import has_upload
 from orch.node.run_data.host.scanner import Cursor, walk
 from orch.node.run_data.tasks.baseline import load_baseline
 from orch.node.run_data.tasks.declared import input_paths, paths_of
-from orch.node.run_data.tasks.undeclared import CODE
+from orch.node.run_data.tasks.undeclared import CODE, HOME
 from orch.node.state.context import TaskContext
+from orch.task.left_out import LeftOut
 
 SET_ASIDE: Final = "earlier-attempts"
 
@@ -51,6 +52,10 @@ def clear(context: TaskContext, baseline: tree.Baseline, stored: Collection[Entr
     volumes = (posixpath.normpath(mount.destination).lstrip("/") for mount in context.task.volume_mounts)
     mounts = {*input_paths(context.task), *map(os.fsencode, volumes)}
     listing = dict(walk(context.directory, cleared_roots(context), mounts.__contains__))
+    if has_upload(context.alloc.job):
+        settings = LeftOut()  # the home keeps its hidden files and its caches
+        listing.update(walk(context.directory, [HOME], lambda path: path in mounts or settings.has(os.fsdecode(path))))
+        listing.pop(HOME, None)
     plan = restore_plan.plan_clearing(listing, baseline, stored, has_artifacts=bool(context.task.artifacts))
     names = (f"{SET_ASIDE}/{number}" for number in count(1))
     target = next(name for name in names if not os.path.lexists(context.directory / name)) if plan.unstored else ""

@@ -29,14 +29,23 @@ from orch.model.run_data.generations import by_preference, id_of, notes_on_choic
 from orch.model.run_data.stored import Part
 from orch.model.runs.calls import ITEM_WORK, VALUES_PREFIX, item_slot
 from orch.model.runs.item_records import CHECKPOINTS
+from orch.model.runs.kinds import array_outputs
 from orch.node.run_data.host.cache import CachedSource
 from orch.node.run_data.host.scanner import Cursor, walk
 from orch.node.run_data.host.writer import Writer
-from orch.node.run_data.tasks.declared import item_published_paths, local_directories
+from orch.node.run_data.tasks.baseline import load_baseline
+from orch.node.run_data.tasks.declared import (
+    input_paths,
+    item_published_paths,
+    keeps_all,
+    local_directories,
+    scratch_paths,
+)
+from orch.node.run_data.tasks.item_mark import Mark
 from orch.node.run_data.tasks.publishing import LinkedInputs
 from orch.node.run_data.tasks.restore import ownership_of
 from orch.node.run_data.tasks.snapshot import Snapshot
-from orch.node.run_data.tasks.undeclared import CODE
+from orch.node.run_data.tasks.undeclared import CODE, Undeclared, find_undeclared
 from orch.node.state.context import TaskContext
 
 
@@ -50,6 +59,23 @@ def item_part(context: TaskContext, item: Item) -> Part:
     )
 
 
+def list_spool(context: TaskContext, directory: bytes) -> tuple[tree.Listing, Undeclared]:
+    """The outputs in a directory with the files of several items, and the other files. Raises: BadRequest, OSError."""
+    listing = dict(walk(context.directory, [directory]))
+    if listing.pop(directory, None) is None:
+        raise BadRequest(f"{tree.shown(directory)} was deleted")
+    if not (declared := array_outputs(context.alloc.job)):
+        return listing, Undeclared()
+    roots = (*map(os.fsencode, declared), *item_published_paths(context.task))
+    others = {
+        path: status
+        for path, status in listing.items()
+        if status.kind is not Kind.DIRECTORY
+        and not tree.is_within(path.removeprefix(directory + b"/").partition(b"/")[2], roots)
+    }
+    return {path: status for path, status in listing.items() if path not in others}, Undeclared(created=others)
+
+
 @final
 class ItemData:
     """Restores and stores the files of one worker's items.
@@ -57,8 +83,9 @@ class ItemData:
     Paths start at the task directory. Methods raise OrchError and OSError.
     """
 
-    def __init__(self, context: TaskContext, remote: Remote) -> None:
+    def __init__(self, context: TaskContext, remote: Remote, progress: Callable[[int], None] = lambda _: None) -> None:
         self._context = context
+        self._progress = progress
         self._remote = remote
 
     def upload(self) -> tuple[Manifest, Source]:
@@ -132,18 +159,17 @@ class ItemData:
             for path in sorted(directories, reverse=True):
                 writer.finish_directory(directories[path], ownership)
 
-    def store_outputs(self, directory: bytes, inputs: LinkedInputs) -> str:
-        """Store a directory with the outputs of several items. Returns the name of the manifest's blob.
+    def store_outputs(self, directory: bytes, outputs: tree.Listing, others: Undeclared, inputs: LinkedInputs) -> str:
+        """Store what `list_spool` has found in a directory. Returns the name of the manifest's blob.
 
         A published link into an input is stored as the input's files.
         """
-        listing = self._list([directory])
-        if listing.pop(directory, None) is None:
-            raise BadRequest(f"{tree.shown(directory)} was deleted")
-        with Sender(self._remote) as sender:
-            packed = self._pack(sender, listing)
-            relative = [replace(entry, path=entry.path.removeprefix(directory + b"/")) for entry in packed]
-            manifest = self._manifest(relative)
+        prefix = directory + b"/"
+        with Sender(self._remote, self._progress) as sender:
+            packed = [*self._pack(sender, outputs), *self._pack(sender, others.kept)]
+            manifest = self._manifest(replace(entry, path=entry.path.removeprefix(prefix)) for entry in packed)
+            left = tuple(path.removeprefix(prefix) for path in others.left)
+            manifest = replace(manifest, left=left, left_count=len(left))
             for path in item_published_paths(self._context.task):
                 files_for = partial(inputs.linked_files, root=CODE + b"/" + path, sender=sender)
                 manifest = input_links.with_item_files(manifest, CODE, files_for)
@@ -157,14 +183,18 @@ class ItemData:
         """Store the checkpoint as the item's next generation. Returns the lineage after that commit."""
         return self._commit_generation(item, self._list([item.checkpoint]), {}, lineage)
 
-    def store_interrupted(self, item: Item, outputs: Sequence[bytes], lineage: Lineage) -> None:
+    def store_interrupted(self, item: Item, mark: Mark, lineage: Lineage) -> None:
         """Store the checkpoint and the outputs of an item whose worker has exited, if the item has written any."""
         saved = self._list([item.checkpoint])
-        written = self._list(outputs)
+        written = self._list(mark.outputs)
         if written:
             upload, _ = self.upload()
-            for path in unchanged_paths(written, stamps_of(upload.below(outputs))):
+            for path in unchanged_paths(written, stamps_of(upload.below(mark.outputs))):
                 del written[path]
+        context = self._context
+        if mark.takes_all and keeps_all(context):
+            declared = (item.checkpoint, *mark.outputs, *input_paths(context.task))
+            written |= find_undeclared(context.directory, declared, load_baseline(context), scratch_paths(context)).kept
         if any(status.kind is not Kind.DIRECTORY for status in (saved | written).values()):
             self._commit_generation(item, saved, written, lineage)
 

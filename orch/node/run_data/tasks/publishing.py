@@ -23,14 +23,14 @@ from msgspec.structs import replace
 from orch.common.run_data.packing import Packer, Read, unpack
 from orch.common.run_data.transfer import Sender, read_ranks
 from orch.core.run_data import input_links, protocol
-from orch.core.run_data.data_trees import check_ranks, published_tree, tree_entries
+from orch.core.run_data.data_trees import check_ranks, check_undeclared, published_tree, tree_entries
 from orch.core.run_data.manifest import Entry, Kind, Manifest, merge
 from orch.core.run_data.tree import shown
 from orch.model.errors import BadRequest
 from orch.model.run_data.data_refs import OutputRef, inputs_of
 from orch.model.run_data.named_data import candidate_name, size_writer
 from orch.model.run_data.stored import DataRecord
-from orch.node.run_data.tasks.declared import group_ranks, input_paths, part_of, published_paths
+from orch.node.run_data.tasks.declared import group_ranks, input_paths, keeps_all, part_of, published_paths
 from orch.node.run_data.tasks.transfers import Transfer
 from orch.node.state.context import TaskContext
 
@@ -49,6 +49,8 @@ def check_gang(context: TaskContext, connect: Callable[[str], Transfer]) -> None
     has_own_checkpoints = options is not None and options.restore_own_files
     outputs = [path for part in parts for path in part.outputs]
     check_ranks(parts, outputs, [part.checkpoint for part in parts if has_own_checkpoints])
+    if keeps_all(context):
+        check_undeclared(parts)
 
 
 def commit_candidates(context: TaskContext, connect: Callable[[str], Transfer], own: Manifest) -> None:

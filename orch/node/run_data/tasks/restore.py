@@ -34,7 +34,14 @@ from orch.node.run_data.host.scanner import MAX_PATH_BYTES, Cursor, walk
 from orch.node.run_data.host.writer import Ownership, Writer
 from orch.node.run_data.tasks import earlier_attempt
 from orch.node.run_data.tasks.baseline import load_baseline, load_lineage, save_baseline, save_lineage
-from orch.node.run_data.tasks.declared import local_directories, part_of, paths_of, works_of
+from orch.node.run_data.tasks.declared import (
+    keeps_all,
+    keeps_written_files,
+    local_directories,
+    part_of,
+    paths_of,
+    works_of,
+)
 from orch.node.run_data.tasks.transfers import Notices, Transfer
 from orch.node.run_data.tasks.undeclared import watched_uploads
 from orch.node.state.context import TaskContext, owner_of
@@ -179,7 +186,7 @@ class Restore:
         last = Manifest()
         with suppress(DataLost):  # the files are then set aside
             last = merge(read_ranks(self._transfer.remote, own[0])) if own else last
-        # The store soon drops a generation that only repeats another, although its undeclared files may be newer.
+        # The store soon drops a generation that only repeats another. A node of 0.6.0 has not compared its new files.
         is_repeat = bool(own and repeated_id(own[0], own))
         cleared = earlier_attempt.clear(context, earlier, last.entries if is_repeat else last.stored_entries)
         # If the restore is interrupted, the next start must not take the files for the task's own.
@@ -253,7 +260,10 @@ class Restore:
             earlier = load_lineage(context)
             save_lineage(context, replace(lineage, restarts=earlier.restarts, exit=earlier.exit, is_exit_stored=True))
         if self._earlier is None:
-            save_baseline(context, replace(self._baseline(upload, restored), edited=stored.edited))
+            baseline = replace(self._baseline(upload, restored), edited=stored.edited)
+            if keeps_all(context) and ranks and not is_resume:
+                baseline = replace(baseline, edited=self._write_edits(ranks, generation), has_edits_on_disk=True)
+            save_baseline(context, baseline)
         else:
             listing = dict(walk(context.directory, self._paths.roots))
             save_baseline(context, replace(self._earlier, listing=listing, restored=restored))
@@ -266,6 +276,18 @@ class Restore:
             origin = "the earlier run" if is_resume else "the previous attempt"
             context.note(events.hook_message(f"Restored the checkpoint and outputs of {origin}"))
         return True
+
+    def _write_edits(self, ranks: Sequence[Manifest], generation: Generation) -> tuple[Entry, ...]:
+        """Restore the outputs of a run that declares none. A rank gets only its own, so no stale copy can conflict."""
+        part = part_of(self._context)
+        if len(ranks) == part.ranks:
+            own, generation = ranks[part.rank], (generation[part.rank],)
+        else:
+            own = Manifest() if part.rank else merge(ranks)
+        edits = tree.relinked(replace(own, entries=own.edited), local_directories(self._context)[0]).entries
+        if by_path := {entry.path: entry for entry in edits}:
+            self._write_entries(by_path, by_path, generation)
+        return edits
 
     def _share_of(
         self, merged: Manifest, ranks: Sequence[Manifest], generation: Generation
@@ -332,7 +354,8 @@ class Restore:
     def _baseline(self, upload: Manifest, restored: Mapping[bytes, Entry]) -> tree.Baseline:
         roots = self._paths.roots
         uploaded = {entry.path: entry for entry in upload.below(roots)}
-        others = [entry for entry in upload.entries if roots and entry.path not in uploaded]
+        is_watched = bool(roots) or keeps_written_files(self._context)
+        others = [entry for entry in upload.entries if is_watched and entry.path not in uploaded]
         baseline = tree.Baseline(
             listing=dict(walk(self._context.directory, roots)),
             uploaded=uploaded,

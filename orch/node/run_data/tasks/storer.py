@@ -17,18 +17,26 @@ from orch.core.run_data.lineage import Ending, Lineage, Moment, Stop
 from orch.core.run_data.manifest import Kind
 from orch.core.run_data.pacing import Timing
 from orch.core.run_data.protocol import CutOrder, CutReport, Stage
-from orch.model.errors import BadRequest, ChunksMissing, OrchError, SystemFailure
+from orch.model.errors import BadRequest, ChunksMissing, DiskFull, OrchError, SystemFailure
 from orch.model.run_data.stored import FINAL_NUMBER, DataRecord, Part
-from orch.model.runs.kinds import has_upload
+from orch.model.runs.kinds import has_items
+from orch.model.util.sizes import MIB
 from orch.node.processes.freezer import Freezer
 from orch.node.run_data.tasks import transfers
 from orch.node.run_data.tasks.capture import Capture
 from orch.node.run_data.tasks.declarations import Declarations, Declarer
-from orch.node.run_data.tasks.declared import input_paths, published_paths
+from orch.node.run_data.tasks.declared import (
+    input_paths,
+    keeps_all,
+    keeps_written_files,
+    published_paths,
+    scratch_paths,
+)
+from orch.node.run_data.tasks.item_mark import Mark, read_mark
 from orch.node.run_data.tasks.publishing import check_gang, commit_candidates
 from orch.node.run_data.tasks.snapshot import FileChanged, Snapshot
 from orch.node.run_data.tasks.transfers import Notices, Transfer
-from orch.node.run_data.tasks.undeclared import Undeclared, find_undeclared
+from orch.node.run_data.tasks.undeclared import Undeclared, find_undeclared, unreadable_files
 from orch.node.run_data.tasks.uploader import Subject, Taken, Uploader
 from orch.node.state.context import TaskContext
 
@@ -269,53 +277,76 @@ class Storer:
         )
         return cut_off
 
-    def store_final(self, gives_up: Callable[[float], bool], *, may_skip: bool) -> None:
+    def store_final(self, gives_up: Callable[[float], bool], *, may_skip: bool) -> str:
         """Store the files as the task left them, after `note_exit`. `may_skip`: no earlier agent can have stored any.
 
-        Raises: OrchError, OSError.
+        At a limit, this waits for room for the outputs. Undeclared files never cost the checkpoint or the declared
+        outputs, and the result says which of them are not stored. Raises: OrchError, OSError.
         """
+        is_first = may_skip and not self._part.number and self._part.ranks == 1
+        self._part = replace(self._part, number=max(time.time_ns() // 1000, self._part.number) + 1)
+        undeclared = self._undeclared()
+        # The successor of a task that must leave needs the checkpoint now.
+        waits_for_all = keeps_all(self._context) and not self._context.alloc.cancellation.is_set()
+        tries_left = FINAL_TRIES
+        while True:
+            try:
+                is_optional = bool(undeclared.kept) and not waits_for_all
+                self._commit_final(undeclared, gives_up, is_first=is_first, is_optional=is_optional)
+                return undeclared.shortfall
+            except (FileChanged, ChunksMissing) as error:
+                tries_left -= 1
+                if isinstance(error, FileChanged) and error.path in undeclared.kept:
+                    undeclared = self._after_change(undeclared, error.path, may_try_again=tries_left > 1)
+                    tries_left = max(tries_left, 1)
+                elif not tries_left:
+                    raise
+                self._context.shared.closing.wait(TIMING.quick_poll)
+            except BadRequest, DiskFull:
+                if not undeclared.kept:
+                    raise
+                undeclared = undeclared.halved()
+                waits_for_all = False
+            except OSError:
+                if not undeclared.kept:
+                    raise
+                unreadable = unreadable_files(self._context.directory, undeclared.kept)
+                undeclared = undeclared.without(unreadable or undeclared.kept)
+
+    def _commit_final(
+        self, undeclared: Undeclared, gives_up: Callable[[float], bool], *, is_first: bool, is_optional: bool
+    ) -> None:
         capture = self._capture
         moment = self.lineage.exit or Moment(origin="exit")
-        undeclared = self._undeclared()
-        waiting_text = "The task has exited, and waits until its checkpoint and outputs can be stored"
-        is_first = may_skip and not self._part.number and self._part.ranks == 1 and not moment.has_failed_again
-        yields_to_earlier = moment.origin == "failure" and bool(self.lineage.base)
-        self._part = replace(self._part, number=max(time.time_ns() // 1000, self._part.number) + 1)
+        capture.scan()
+        files = {**self._uploader.declared_files(capture.seen.listing), **undeclared.kept}
+        is_empty = not (any(undeclared) or files.keys() - {self._subject.paths.checkpoint})
+        if is_first and is_empty and not (capture.has_changes or moment.has_failed_again):
+            return
         part = replace(self._part, is_final=True, number=FINAL_NUMBER if self._part.ranks > 1 else self._part.number)
-        for tries_left in reversed(range(FINAL_TRIES + bool(undeclared.created))):
-            capture.scan()
-            files = {**self._uploader.declared_files(capture.seen.listing), **undeclared.kept}
-            is_empty = not (any(undeclared) or files.keys() - {self._subject.paths.checkpoint})
-            if is_first and is_empty and not capture.has_changes:
-                return
-            has_edits = bool(undeclared.kept)
-            with (
-                Transfer(
-                    self._context,
-                    self._notices,
-                    waiting_text,
-                    gives_up,
-                    is_optional=has_edits,
-                    waits_for_quota=not yields_to_earlier,
-                ) as transfer,
-                Snapshot(self._context.directory, files, self._activity.is_log) as snapshot,
-            ):
-                taken = Taken(snapshot, capture.seen.listing, files, capture.unsettled(), moment, (), undeclared)
-                try:
-                    if has_edits and undeclared.created and not transfer.remote.describe().takes_new_files:
-                        raise BadRequest("new files are stored only without max_stored_bytes")
-                    self._commit(transfer, taken, part, self.lineage)
-                    return
-                except (FileChanged, ChunksMissing) as error:
-                    if not tries_left:
-                        raise
-                    if isinstance(error, FileChanged) and error.path in undeclared.kept:
-                        undeclared = undeclared.reduced()
-                    transfer.pause(TIMING.quick_poll)
-                except BadRequest, SystemFailure, OSError:  # edits that cannot be stored must not cost the outputs
-                    if not (tries_left and has_edits):
-                        raise
-                    undeclared = undeclared.reduced()
+        yields_to_earlier = moment.origin == "failure" and bool(self.lineage.base)
+        with (
+            Transfer(
+                self._context,
+                self._notices,
+                "The task has exited, and waits until its checkpoint and outputs can be stored",
+                gives_up,
+                is_optional=is_optional,
+                waits_for_quota=not yields_to_earlier,
+            ) as transfer,
+            Snapshot(self._context.directory, files, self._activity.is_log) as snapshot,
+        ):
+            taken = Taken(snapshot, capture.seen.listing, files, capture.unsettled(), moment, (), undeclared)
+            self._commit(transfer, taken, part, self.lineage)
+
+    def _after_change(self, undeclared: Undeclared, path: bytes, *, may_try_again: bool) -> Undeclared:
+        """A process has outlived the task, or the user has removed files. In the end, changing files are only named."""
+        found = self._undeclared()
+        if may_try_again:
+            return found
+        now = found.kept
+        changed = {name for name, status in undeclared.kept.items() if now.get(name) != status}
+        return undeclared.without({path, *changed})
 
     def publish(self, gives_up: Callable[[float], bool]) -> None:
         """After `store_final`: check a gang's outputs, and commit what is published. Raises: OrchError, OSError."""
@@ -338,10 +369,14 @@ class Storer:
         return [path for path in outputs if path not in written and path not in directories]
 
     def _undeclared(self) -> Undeclared:
-        if not has_upload(self._context.alloc.job):
+        context = self._context
+        mark = read_mark(context.directory) if has_items(context.alloc.job) else Mark()
+        if not keeps_written_files(context) or mark.takes_all:
             return Undeclared()
-        declared = (*self._subject.paths.roots, *input_paths(self._context.task))
-        found = find_undeclared(self._context.directory, declared, self._subject.baseline)
-        if self._context.alloc.fills_disk:  # the node deletes the files that are left next
-            return Undeclared(edited=found.edited)
+        of_items = filter(None, (mark.checkpoint, *mark.outputs))
+        declared = (*self._subject.paths.roots, *input_paths(context.task), *of_items)
+        found = find_undeclared(context.directory, declared, self._subject.baseline, scratch_paths(context))
+        if context.alloc.fills_disk:  # the node needs the space now, so the run keeps only what it has reserved
+            disk = context.alloc.group.ephemeral_disk
+            return found.within(0 if disk is None else disk.size_mb * MIB)
         return found

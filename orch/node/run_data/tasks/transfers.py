@@ -28,7 +28,6 @@ PROGRESS_SECONDS: Final = 10.0
 """The time until a transfer first shows its progress. Each further line takes twice as long."""
 TOLERATED_SECONDS = 5.0
 """A shorter failure of the store, such as an election, is not reported."""
-OPTIONAL_SECONDS: Final = 60.0
 MAX_BACKOFF_SECONDS: Final = 5.0
 REMINDER_SECONDS: Final = 1800.0
 SHARED_FROM_BYTES = 32 * MIB
@@ -91,7 +90,7 @@ class Transfer:
     """One restore or upload. A step of `remote` that fails is repeated until `gives_up`.
 
     `gives_up` receives the seconds for which the step has failed. `check` raises to cancel the transfer.
-    A transfer that `is_optional` does not wait for space, nor for longer than `OPTIONAL_SECONDS`.
+    A transfer that `is_optional` does not wait for space. One that `only_adds` replaces no earlier generation.
     `namespace` owns the chunks, if another team shares them with the task.
     """
 
@@ -105,10 +104,12 @@ class Transfer:
         *,
         is_optional: bool = False,
         waits_for_quota: bool = True,
+        only_adds: bool = False,
         namespace: str = "",
     ) -> None:
         job = (namespace or context.alloc.alloc.namespace, context.alloc.alloc.job_id)
-        self.remote = Remote(context.shared.servers.ask_store, job, is_node=True, retry=self._retry)
+        control = context.shared.servers.ask_store
+        self.remote = Remote(control, job, is_node=True, only_adds=only_adds, retry=self._retry)
         self._closing = context.shared.closing
         self._notices = notices
         self._waiting_text = waiting_text
@@ -187,7 +188,7 @@ class Transfer:
                     or (isinstance(error, BadRequest) and not self._waits_for_quota)
                 ):
                     raise
-                if self._is_optional and (isinstance(error, BadRequest | DiskFull) or seconds >= OPTIONAL_SECONDS):
+                if self._is_optional and isinstance(error, BadRequest | DiskFull):
                     raise
                 if seconds >= TOLERATED_SECONDS:
                     self._notices.problem(self._waiting_text, f"{self._waiting_text}: {error}")

@@ -1,10 +1,12 @@
-"""What a run did in its working directory outside its checkpoint and outputs: new files, and changes to its upload."""
+"""What a run wrote outside its checkpoint and outputs: new files, and changes to its upload.
+
+For a run that declares no outputs, these files are its outputs. Any other run keeps those that fit.
+"""
 
 from __future__ import annotations
 
-import re
+import os
 from collections.abc import Collection, Iterable
-from contextlib import suppress
 from pathlib import Path
 from types import MappingProxyType
 from typing import Final, NamedTuple
@@ -13,103 +15,127 @@ from orch.common.run_data.packing import digest_of_file
 from orch.core.run_data import tree
 from orch.core.run_data.manifest import Entry, Kind, Manifest
 from orch.node.run_data.host.scanner import Cursor, walk
+from orch.task import left_out
+from orch.task.left_out import LeftOut
 
-CODE: Final = b"local/code"
-NAMED_FILES: Final = 20
-NAMED_NEW_FILES: Final = 1000
-"""A download fetches the new files that were not stored from the node, by these names."""
-EDITED_BYTES = 256 << 20
-KEPT_NEW_FILES = 10_000
-"""Nobody has asked for the edited and the new files, so they must not delay the run's end for long."""
-_BY_PRODUCT: Final = re.compile(
-    rb"/(__pycache__|\.git|\.venv|\.\w+_cache|\.ipynb_checkpoints|[^/]*\.egg-info"
-    rb"|build/(lib|(lib|temp|bdist)\.[^/]*))(/|\Z)"
-)
-_NEW_BY_PRODUCT: Final = re.compile(_BY_PRODUCT.pattern + rb"|/(\.cache|uv\.lock)(/|\Z)")
-"""Tools also create these paths, but a change of an uploaded `uv.lock`, as by `uv add`, is the user's work."""
+CODE: Final = left_out.CODE.encode()
+HOME: Final = left_out.HOME.encode()
+_ENTRY_BYTES: Final = 256
+"""About what a file takes in a manifest, so that even empty files need room."""
 
 
 class Undeclared(NamedTuple):
-    """`edited` are the uploaded files to store, and `created` the new files. The other `new` files and the `unstored`
-    changes are only named.
-    """
+    """The files to store, and the names of those that are not stored."""
 
-    new: tuple[bytes, ...] = ()
     edited: tree.Listing = MappingProxyType({})
-    unstored: tuple[bytes, ...] = ()
     created: tree.Listing = MappingProxyType({})
+    left: tuple[bytes, ...] = ()
+    """The new files that are not stored."""
+    unstored: tuple[bytes, ...] = ()
+    """The changed uploads that are not stored."""
+    deleted: tuple[bytes, ...] = ()
+    """The uploads that are gone, or that a power loss may have cut short."""
+    listing_error: str = ""
+    """Why there may be further files."""
 
     @property
     def kept(self) -> tree.Listing:
         """All files to store."""
         return {**self.edited, **self.created}
 
-    def without_edits(self) -> Undeclared:
-        return Undeclared((*self.new, *self.created), {}, (*self.edited, *self.unstored))
+    @property
+    def shortfall(self) -> str:
+        """What the run wrote and the store lacks, for a message; empty if nothing."""
+        if paths := sorted((*self.left, *self.unstored)):
+            return f"the store lacks {tree.listed(paths)}"
+        return self.listing_error
 
-    def reduced(self) -> Undeclared:
-        """What to try after a failure to store the files. The new files give way first."""
-        return self._replace(new=(*self.new, *self.created), created={}) if self.created else self.without_edits()
+    def without(self, paths: Collection[bytes]) -> Undeclared:
+        """With these files only named."""
+        return self._replace(
+            edited={path: status for path, status in self.edited.items() if path not in paths},
+            created={path: status for path, status in self.created.items() if path not in paths},
+            left=(*self.left, *sorted(self.created.keys() & paths)),
+            unstored=(*self.unstored, *sorted(self.edited.keys() & paths)),
+        )
+
+    def within(self, room: int) -> Undeclared:
+        """With the smallest files that fit into so many bytes."""
+        kept = self.kept
+        too_large = set()
+        for path in sorted(kept, key=lambda path: kept[path].size):
+            room -= kept[path].size + _ENTRY_BYTES
+            if room < 0:
+                too_large.add(path)
+        return self.without(too_large)
+
+    def halved(self) -> Undeclared:
+        """What to try after the store has had no room. The store does not say how much would fit."""
+        return self.within(sum(status.size + _ENTRY_BYTES for status in self.kept.values()) // 2)
 
     def names(self) -> Manifest:
-        """A manifest with only the names of what stays on the node."""
-        return Manifest(
-            left=self.new[:NAMED_NEW_FILES],
-            left_count=len(self.new),
-            unstored=self.unstored[:NAMED_FILES],
-            unstored_count=len(self.unstored),
-        )
+        """A manifest with only the names of what is not stored."""
+        unstored = tuple(sorted((*self.unstored, *self.deleted)))
+        return Manifest(left=self.left, left_count=len(self.left), unstored=unstored, unstored_count=len(unstored))
 
 
 def watched_uploads(root: Path, entries: Iterable[Entry]) -> dict[bytes, tuple[bytes, tree.Status]]:
     """See `Baseline.watched`. Raises: OSError."""
     watched = {}
+    by_products = LeftOut()
     with Cursor(root) as cursor:
         for entry in entries:
-            if entry.kind is Kind.DIRECTORY or not entry.path.startswith(CODE + b"/") or _BY_PRODUCT.search(entry.path):
+            is_projects_file = entry.kind is not Kind.DIRECTORY and entry.path.startswith(CODE + b"/")
+            if not is_projects_file or by_products.has(os.fsdecode(entry.path), is_uploaded=True):
                 continue
             if status := cursor.status(entry.path):
                 watched[entry.path] = (entry.digest, status)
     return watched
 
 
-def find_undeclared(root: Path, declared: Collection[bytes], baseline: tree.Baseline) -> Undeclared:
-    """Compare the working directory with the upload. Raises: OSError."""
+def find_undeclared(
+    root: Path, declared: Collection[bytes], baseline: tree.Baseline, scratch: Iterable[str] = ()
+) -> Undeclared:
+    """Compare the working directory with the upload, and list the home. Raises: OSError."""
+    no_results = LeftOut([*scratch, *map(os.fsdecode, declared)])
     listing = {}
-    with suppress(OSError):  # an unreadable directory elsewhere must not cost the outputs
-        for path, found in walk(root, [CODE], lambda path: path in declared or bool(_NEW_BY_PRODUCT.search(path))):
+    listing_error = ""
+    try:
+        for path, found in walk(root, [HOME, CODE], lambda path: no_results.has(os.fsdecode(path))):
             if found.kind is not Kind.DIRECTORY:
                 listing[path] = found
-    directories = tree.ancestors(baseline.other_uploads)
-    new = sorted(listing.keys() - set(baseline.other_uploads))
-    new.sort(key=lambda path: tree.parent_of(path) not in directories)
-    changed = {}
-    unstored = []
+    except OSError as error:  # an unreadable directory elsewhere must not cost the declared outputs
+        listing_error = f"not all files can be listed: {error}"
+    edited = {}
+    unreadable = []
+    deleted = []
     with Cursor(root) as cursor:
         for path, (digest, before) in baseline.watched.items():
+            if path not in listing and no_results.has(os.fsdecode(path), is_uploaded=True):
+                continue
             try:
                 status = listing.get(path) or cursor.status(path)
                 if status is None or status.kind is Kind.DIRECTORY or _may_be_cut_short(status, before):
-                    unstored.append(path)
+                    deleted.append(path)
                 elif status != before and _differs(cursor, path, status, before, digest):
-                    changed[path] = status
+                    edited[path] = status
             except OSError:
-                unstored.append(path)
-    edited = _smallest(changed, EDITED_BYTES, len(changed))
-    unstored += changed.keys() - edited.keys()
-    room = EDITED_BYTES - sum(status.size for status in edited.values())
-    created = _smallest({path: listing[path] for path in new}, room, KEPT_NEW_FILES)
-    return Undeclared(tuple(path for path in new if path not in created), edited, tuple(sorted(unstored)), created)
+                unreadable.append(path)
+    for path in baseline.other_uploads:
+        listing.pop(path, None)
+    return Undeclared(edited, listing, (), tuple(unreadable), tuple(deleted), listing_error)
 
 
-def _smallest(files: tree.Listing, room: int, count: int) -> tree.Listing:
-    """At most `count` files, whose sizes add up to at most `room`."""
-    chosen = {}
-    for path in sorted(files, key=lambda path: files[path].size)[:count]:
-        room -= files[path].size
-        if room >= 0:
-            chosen[path] = files[path]
-    return chosen
+def unreadable_files(root: Path, files: tree.Listing) -> set[bytes]:
+    """Raises: OSError."""
+    unreadable = set()
+    with Cursor(root) as cursor:
+        for path in sorted(path for path, status in files.items() if status.kind is Kind.FILE):
+            try:
+                cursor.open(path).close()
+            except OSError:
+                unreadable.add(path)
+    return unreadable
 
 
 def _may_be_cut_short(status: tree.Status, before: tree.Status) -> bool:

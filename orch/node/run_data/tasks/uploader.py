@@ -19,7 +19,7 @@ from orch.formats.node import old_baseline
 from orch.model.run_data.generations import id_of
 from orch.model.run_data.stored import DataRecord, Part, split_digests
 from orch.model.runs.kinds import has_upload
-from orch.node.run_data.tasks.declared import local_directories
+from orch.node.run_data.tasks.declared import keeps_all, local_directories
 from orch.node.run_data.tasks.snapshot import Snapshot
 from orch.node.run_data.tasks.transfers import Transfer
 from orch.node.run_data.tasks.undeclared import Undeclared
@@ -68,6 +68,8 @@ class Uploader:
         }
         """The files whose chunks the store has, with the status that they had then."""
         self._unsettled: Collection[bytes] = ()
+        self._earlier_edits = baseline.edited
+        self._has_edits_on_disk = baseline.has_edits_on_disk
         self._increments = Increments(subject.part.rank)
         self.final_manifest = Manifest()
         """What the task left at its last exit."""
@@ -112,6 +114,9 @@ class Uploader:
                 transfer.remote.commit(self._increments.folded(record), *repeated, alloc_id=alloc.alloc.id)
         if part.is_final:
             self.final_manifest = manifest
+            if keeps_all(self._context):  # a restart from the checkpoint finds these files
+                self._earlier_edits = manifest.edited
+                self._has_edits_on_disk = True
         return part, lineages.after_commit(lineage, part, id_of(part), digest)
 
     def _send_files(self, transfer: Transfer, sender: Sender, taken: Taken, *, is_background: bool) -> Manifest:
@@ -121,10 +126,7 @@ class Uploader:
         files |= earlier
         edited = taken.undeclared.kept
         known = [self._contents[path][1] for path in files.keys() - unknown if files[path].kind is Kind.FILE]
-        is_first = self._subject.part.rank == 0
-        carried = [
-            entry for entry in self._baseline.edited if is_first and entry.path not in files and entry.uploaded_digest
-        ]
+        carried = self._carried(files, is_background=is_background)
         if missing := self._keep(transfer, sender, chunks_of([*known, *carried]), is_last=not is_background):
             unknown.update(entry.path for entry in known if not missing.isdisjoint(split_digests(entry.chunks)))
             carried = [entry for entry in carried if missing.isdisjoint(split_digests(entry.chunks))]
@@ -138,12 +140,20 @@ class Uploader:
             for path in sorted(paths):
                 with taken.snapshot.reading(path) as read:
                     packer.add_file(Entry(path, size=files[path].size), read)
-            packer.end_pack()  # a token may read only the outputs, and new files are evicted before the edits
+            packer.end_pack()  # a token may read only the outputs
         contents = {entry.path: entry for entry in (*known, *packer.entries())}
         declared = {path: status for path, status in files.items() if path not in edited}
         self._contents = {path: (declared[path], entry) for path, entry in contents.items() if path in declared}
         self._unsettled = {*taken.unsettled, *earlier}
         return self._manifest(taken, declared, contents, carried)
+
+    def _carried(self, files: tree.Listing, *, is_background: bool) -> list[Entry]:
+        """The undeclared files of earlier exits that this generation keeps. Only an exit lists such files itself."""
+        if self._has_edits_on_disk:
+            return list(self._earlier_edits) if is_background else []
+        if self._subject.part.rank > 0:
+            return []
+        return [entry for entry in self._earlier_edits if entry.path not in files]
 
     def _keep(self, transfer: Transfer, sender: Sender, digests: list[bytes], *, is_last: bool) -> set[bytes]:
         """Returns the chunks that the store lacks. The last generation is the last chance to send a lost chunk again.
@@ -171,6 +181,7 @@ class Uploader:
         entries = tuple(tree.generation_entries(baseline.written(declared), contents, baseline))
         unchanged = declared.keys() - {entry.path for entry in entries}
         has_links = any(status.target.startswith(b"/") for status in (*declared.values(), *edited.values()))
+        has_links |= any(entry.target.startswith(b"/") for entry in carried)
         return replace(
             taken.undeclared.names(),
             entries=entries,

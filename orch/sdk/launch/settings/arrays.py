@@ -44,10 +44,8 @@ def prepare(settings: ProgramSettings, command: Sequence[str] = ()) -> Prepared:
     common: dict[str, Any] = {
         name: value for name, value in settings.items() if name not in ArraySettings.__annotations__
     }
-    if settings.get("item_directories") and not (
-        is_array(settings) and (settings.get("outputs") or settings.get("publish"))
-    ):
-        raise TypeError("item_directories applies only to an array with outputs")
+    if settings.get("item_directories") and not is_array(settings):
+        raise TypeError("item_directories applies only to an array")
     if not isinstance(settings.get("reuse"), bool | None):
         raise TypeError(f"reuse is True or False, not {settings['reuse']!r:.60}")
     if not is_array(settings):

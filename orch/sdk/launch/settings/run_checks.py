@@ -30,6 +30,7 @@ _LIST_EXAMPLES: Final = {
     "secrets": "HF_TOKEN",
     "volumes": "data:/data",
     "outputs": "out/",
+    "scratch": "tmp/",
     "inputs": "corpus:data",
     "publish": "model:out",
     "extras": "cuda",

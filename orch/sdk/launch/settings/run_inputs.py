@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 from orch.model.errors import BadRequest, Forbidden, NotFound
 from orch.sdk.client import api
 from orch.sdk.client.sync_client import Client
+from orch.task.left_out import CODE, HOME
 
 VARIABLE_NAME: Final = re.compile(r"\w[\w.-]*", re.ASCII)
 """The names that a reference to a secret can hold."""
@@ -27,12 +28,35 @@ def inside(root: Path, given: str | Path, what: str) -> str:
 def output_name(root: Path, given: str | Path) -> str:
     """As `inside`. A pattern is rejected now, because the run would fail only after its work. Raises: BadRequest."""
     name = inside(root, given, "the output")
-    if re.search(r"[*?[]", name) and not os.path.lexists(root / name) and ("*" in name or any(root.glob(name))):
-        raise BadRequest(
-            f"the output {given} is a pattern: name each file, or a directory. Uploaded files that a run edits need "
-            "no output, since `orch job outputs -edits JOB` downloads them"
-        )
+    if _is_pattern(root, name):
+        raise BadRequest(f"the output {given} is a pattern: name each file or a directory, or no output to keep all")
     return name
+
+
+def _is_pattern(root: Path, name: str) -> bool:
+    has_wildcard = re.search(r"[*?[]", name) is not None
+    return has_wildcard and not os.path.lexists(root / name) and ("*" in name or any(root.glob(name)))
+
+
+def is_in_home(given: str | Path) -> bool:
+    return Path(given).parts[:1] == ("~",)
+
+
+def scratch_path(root: Path, given: str | Path) -> str:
+    """The path from the task directory. Raises: BadRequest."""
+    if not os.fspath(given):
+        raise BadRequest("a scratch path is empty: name a file or a directory, such as tmp/")
+    top, path = (HOME, Path(*Path(given).parts[1:])) if is_in_home(given) else (CODE, Path(given))
+    try:
+        name = inside(root, path, "the scratch path")
+    except BadRequest:
+        raise BadRequest(
+            f"the scratch path {given} is outside the run's working directory and home, and only those are stored. "
+            "For the run's home, quote the path, as in '~/tmp'"
+        ) from None
+    if _is_pattern(root, name):
+        raise BadRequest(f"the scratch path {given} is a pattern: name each file, or a directory")
+    return top if name == "." else f"{top}/{name}"
 
 
 class Volume(NamedTuple):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import itertools
 import logging
 import os
 import sys
@@ -207,9 +208,7 @@ class RunOptions:
         outputs = self.settings.get("outputs", ())
         checkpoint = self.settings.get("checkpoint")
         if not is_single and (outputs or self.settings.get("resume") or checkpoint is not None):
-            raise BadRequest(
-                "a map has no outputs and no checkpoint setting: return each call's value, or write to a volume"
-            )
+            raise BadRequest("a map has no outputs and no checkpoint setting: it keeps all files that each call writes")
         if self.settings.get("publish") and not (is_single or is_array):
             raise BadRequest("a map publishes nothing, because its calls return values: use an array of commands")
         names = [output_name(self.root, one) for one in outputs]
@@ -224,6 +223,19 @@ class RunOptions:
             **self._data.fields(CODE, is_array=is_array),
         }
         return {name: value for name, value in kept.items() if value}
+
+    def _scratch(self, kept: Mapping[str, Any], plan: Plan) -> list[str]:
+        """The scratch paths, from the task directory. Raises: BadRequest."""
+        paths = sorted({run_inputs.scratch_path(self.root, given) for given in self.settings.get("scratch", ())})
+        names = [_checkpoint_of(kept, plan), *(one.path for one in self._data.published)]
+        if "array" in plan:
+            names += plan["array"]["outputs"]
+        declared = [*kept.get("outputs", ()), *(f"{CODE}/{name}" for name in names if name)]
+        for path, top in itertools.product(paths, declared):
+            if f"{path}/".startswith(f"{top}/"):
+                name, top_name = (text.removeprefix(f"{CODE}/") for text in (path, top))
+                raise BadRequest(f"the scratch path {name} is in {top_name}, which is stored whole: write it elsewhere")
+        return paths
 
     def _selection(self, needed: tuple[Path, ...], further: upload.Files, checkpoint: str) -> tuple[Tree, upload.Files]:
         """Without a working directory or a project, only `include` and what the installation reads are uploaded."""
@@ -290,6 +302,7 @@ class RunOptions:
             self.root, self.settings, plan, variables.known_values, uploads_directory=self.uploads_directory
         )
         kept = self._kept(is_single=plan.get("calls", 1) == 1, is_array="array" in plan)
+        scratch = self._scratch(kept, plan)
         client = connect()
         namespace = self.job.get("namespace") or client.namespace or "default"
         generation = ""
@@ -307,6 +320,8 @@ class RunOptions:
             "ray": self.settings.get("ray", False),
             "writable": [one.destination for one in self._volumes if not one.read_only],
         }
+        if scratch:
+            plan["scratch"] = scratch
         if self.gang_size:
             plan["nodes"] = self.gang_size
         saving = {} if "calls" in plan else saving_package()  # a call's process has its own stand-in for orch
@@ -322,7 +337,7 @@ class RunOptions:
         entries = {**entries, **repository, **saving}
         files_to_send = upload.Upload(plan, entries, tree, shown_as or command_line(plan, name))
         job_id = self._job_id(name)
-        uploaded = {"commit": git.label if git else "", "directory": plan.get("directory", "")}
+        uploaded = {"commit": git.label if git else "", "directory": plan.get("directory", ""), "scratch": scratch}
         job = self._job(job_id, plan.get("workers", 1), uploaded, volumes, kept, variables)
         document = {**job.to_json()["Job"], "Namespace": namespace, "Name": self.settings.get("name") or job_id}
         if has_packages(plan):

@@ -11,6 +11,7 @@ from orch.model.errors import BadRequest
 from orch.model.run_data.data_refs import Input, Publish
 from orch.model.spec.python.run_settings import ProgramSettings
 from orch.sdk.launch.settings.run_checks import check_settings
+from orch.sdk.launch.settings.run_inputs import is_in_home
 from orch.sdk.launch.uploads.project_files import is_bare_name
 
 _PATHS: Final = ("include", "outputs", "requirements", "checkpoint", "project", "env_file")
@@ -55,6 +56,8 @@ def rooted(settings: ProgramSettings) -> Rooted:
     for name in _PATHS:
         if (value := given.get(name)) is not None:
             given[name] = moved(value) if isinstance(value, str | Path) else list(map(moved, value))
+    if scratch := given.get("scratch"):
+        given["scratch"] = [path if is_in_home(path) else moved(path) for path in scratch]
     if excluded := given.get("exclude"):
         given["exclude"] = list(map(moved_exclude, excluded))
     given["pip"] = list(map(moved_requirement, given.get("pip", ())))

@@ -1,4 +1,4 @@
-"""Which changes outside the checkpoint and outputs are stored, and which are only named."""
+"""Which files outside the checkpoint and outputs are stored, and which are only named."""
 
 import os
 
@@ -29,9 +29,10 @@ class Project:
             (self.code / path).parent.mkdir(parents=True, exist_ok=True)
             (self.code / path).write_text(text)
 
-    def found(self):
-        result = find_undeclared(self.root, [b"local/code/out"], self.baseline)
-        return {field: sorted(map(shown, paths)) for field, paths in result._asdict().items() if paths}
+    def found(self, scratch=()):
+        result = find_undeclared(self.root, [b"local/code/out"], self.baseline, scratch)._asdict()
+        self.listing_error = result.pop("listing_error")
+        return {field: sorted(map(shown, paths)) for field, paths in result.items() if paths}
 
 
 @pytest.fixture
@@ -47,6 +48,11 @@ def project(tmp_path):
     shorter_content=({"lib/util.py": "x"}, {"edited": ["lib/util.py"]}),
     uploaded_lock_file=({"uv.lock": "more packages"}, {"edited": ["uv.lock"]}),
     new_file=({"plots/loss.png": "x"}, {"created": ["plots/loss.png"]}),
+    home=({"../home/runs/.done": "x"}, {"created": ["local/home/runs/.done"]}),
+    hidden_in_the_home=(
+        dict.fromkeys(("../home/.netrc", "../home/.aws/x", "../home/ray_bootstrap_config.yaml"), ""),
+        {},
+    ),
     declared_output=({"out/result": "x"}, {}),
     by_products=(dict.fromkeys(("__pycache__/main.pyc", ".cache/x", "lib/uv.lock", "a.egg-info/x"), "other"), {}),
 )
@@ -73,30 +79,20 @@ def test_a_deleted_replaced_or_cut_off_upload_is_only_named(project):
     (project.code / "uv.lock").mkdir()
     os.truncate(project.code / "lib/util.py", 2)
     os.utime(project.code / "lib/util.py", ns=(7, 7))
-    assert project.found() == {"unstored": ["lib/util.py", "main.py", "uv.lock"]}
+    assert project.found() == {"deleted": ["lib/util.py", "main.py", "uv.lock"]}
 
 
-def test_the_smallest_edits_get_the_room_first_and_new_files_get_the_rest(project, monkeypatch):
-    monkeypatch.setattr(undeclared, "EDITED_BYTES", 10)
-    project.write({"lib/util.py": "x" * 6, "main.py": "x" * 5, "a": "x" * 4, "b": "x" * 3, "c": "x" * 2})
-    assert project.found() == {"edited": ["main.py"], "unstored": ["lib/util.py"], "created": ["b", "c"], "new": ["a"]}
-    monkeypatch.setattr(undeclared, "KEPT_NEW_FILES", 1)
-    assert project.found()["created"] == ["c"]
+def test_scratch_paths_hide_new_and_changed_files(project):
+    project.write({"lib/util.py": "x", "lib/new": "x", "lib2": "x", "../home/a.b": "x", "../home/a_b": "x"})
+    assert project.found(["local/code/lib", "local/home/a.b"]) == {"created": ["lib2", "local/home/a_b"]}
 
 
-def test_new_files_beside_uploaded_files_are_named_first(project, monkeypatch):
-    monkeypatch.setattr(undeclared, "KEPT_NEW_FILES", 0)
-    monkeypatch.setattr(undeclared, "NAMED_NEW_FILES", 1)
-    project.write({"data/1": "x", "lib/result": "x"})
-    names = find_undeclared(project.root, [], project.baseline).names()
-    assert (names.left, names.left_count) == ((b"local/code/lib/result",), 2)
-
-
-def test_after_failures_the_new_files_give_way_before_the_edits():
-    edited = {b"edited": Status()}
-    once = Undeclared((b"new",), edited, (b"deleted",), {b"created": Status()}).reduced()
-    assert once == Undeclared((b"new", b"created"), edited, (b"deleted",), {})
-    assert once.reduced() == Undeclared((b"new", b"created"), {}, (b"edited", b"deleted"), {})
+def test_the_largest_files_give_way_first():
+    created = {b"plot": Status(size=10), b"model": Status(size=9000)}
+    once = Undeclared({b"notes": Status(size=3000)}, created).halved()
+    assert (once.kept.keys(), once.left, once.unstored) == ({b"notes", b"plot"}, (b"model",), ())
+    assert once.halved().shortfall == "the store lacks model, notes"
+    assert not once.halved().halved().kept
 
 
 @cases("target, expected", same_target=("main.py", {}), other_target=("uv.lock", {"edited": ["link"]}))
@@ -118,8 +114,9 @@ def test_what_cannot_be_listed_or_read_is_only_named(project, monkeypatch):
     monkeypatch.setattr(undeclared, "walk", deny)
     monkeypatch.setattr(undeclared.Cursor, "open", deny)
     assert project.found() == {"edited": ["uv.lock"], "unstored": ["main.py"]}
+    assert project.listing_error.startswith("not all files can be listed")
 
 
-def test_all_unstored_changes_are_counted_and_twenty_are_named():
-    names = Undeclared(unstored=(b"deleted",) * 21).names()
-    assert (len(names.unstored), names.unstored_count) == (20, 21)
+def test_each_file_that_is_not_stored_is_named():
+    names = tuple(b"%d" % number for number in range(2000))
+    assert Undeclared(left=names, deleted=names).names().not_stored == ((*names, *sorted(names)), 4000)
