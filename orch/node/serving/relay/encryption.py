@@ -1,4 +1,7 @@
-"""TLS 1.3 between an ingress and a relay on another host. The relay's key is the pre-shared key of both sides."""
+"""TLS 1.3 between an ingress and a relay on another host. The relay's key is the pre-shared key of both sides.
+
+A session leads to one connection of the program at a time, and `Order.RELEASE` frees it for the next.
+"""
 
 from __future__ import annotations
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import hmac
 import os
 import select
 import socket
@@ -74,6 +75,28 @@ class Pipe(asyncio.Protocol):
         if not self._other.is_closing():
             self._other.close()
         self._on_closed()
+
+
+@final
+class RequestPipe(Pipe):
+    """Copies a caller's bytes until they end with `mark`, and then calls `on_mark`.
+
+    The mark is secret, so no request contains it. It must arrive whole, as a TLS record does, and nothing may follow.
+    """
+
+    def __init__(
+        self, other: asyncio.Transport, on_closed: Callable[[], object], mark: bytes, on_mark: Callable[[], None]
+    ) -> None:
+        super().__init__(other, on_closed)
+        self._mark = mark
+        self._on_mark = on_mark
+
+    def data_received(self, data: bytes) -> None:
+        if hmac.compare_digest(data[-len(self._mark) :], self._mark):
+            super().data_received(data.removesuffix(self._mark))
+            self._on_mark()
+        else:
+            super().data_received(data)
 
 
 @final

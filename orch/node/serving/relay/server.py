@@ -7,13 +7,14 @@ import hmac
 import socket
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Final, cast, final
 
 from orch.node.serving.relay.encryption import HANDSHAKE, RelaySide, context_for
-from orch.node.serving.relay.pipe import Pipe, ResponsePipe, has_hung_up, reset, reset_at_close
+from orch.node.serving.relay.pipe import Pipe, RequestPipe, ResponsePipe, has_hung_up, reset, reset_at_close
 from orch.node.serving.relay.program import Program
-from orch.node.serving.relay.wire import GREETING_BYTES, HALF, HEARTBEAT_SECONDS, Order, Settings, State
+from orch.node.serving.relay.wire import GREETING_BYTES, HALF, HEARTBEAT_SECONDS, Order, Settings, State, greeting
 
 BACKLOG: Final = 4096
 GREETING_SECONDS: Final = 10.0
@@ -106,8 +107,27 @@ class Relay:
             return
         self._programs[caller] = program
         reset_at_close(caller)  # until the program has closed in order
-        caller.set_protocol(Pipe(program, lambda: self.forget(caller)))
+        on_closed, release = partial(self.forget, caller), greeting(self.key, Order.RELEASE)
+        if isinstance(caller, RelaySide):
+            caller.set_protocol(RequestPipe(program, on_closed, release, partial(self._release, caller)))
+        else:
+            caller.set_protocol(Pipe(program, on_closed))
         self._respond(caller, State.READY)
+
+    def _release(self, caller: asyncio.Transport) -> None:
+        """End the caller's connection to the program, and keep its TLS session for another order."""
+        program = self._programs[caller]
+        if program.is_closing():  # its end is on the way to the caller, and must not reach a later request
+            caller.abort()
+            return
+        program.set_protocol(asyncio.Protocol())
+        program.close()
+        self.forget(caller)
+        reset_at_close(caller, False)
+        caller.set_protocol(greeter := _Caller(self, is_encrypted=True))
+        greeter.connection_made(caller)
+        caller.resume_reading()
+        self._respond(caller, self._state())
 
     def forget(self, caller: asyncio.Transport) -> None:
         """The caller's connection has closed."""

@@ -27,6 +27,8 @@ class Order(IntEnum):
     PAUSE = 4
     """Take no new connection until the next `OPEN`, and a check after that."""
     QUIT = 5
+    RELEASE = 6
+    """Within TLS, after `CONNECT`: close the connection to the program, respond, and await the next order."""
 
 
 class State(IntEnum):

@@ -77,10 +77,12 @@ class Exchange(asyncio.Protocol):
             self._caller.on_flow = None
             if writing is not None:
                 writing.cancel()
-            if self._is_reusable:
+            if not self._is_reusable:
+                reset(self._program)  # a relay that does not read would miss an orderly close
+            elif self._keeps_caller:
                 self._caller.links.keep(replica, link)
             else:
-                reset(self._program)  # a relay that does not read would miss an orderly close
+                replica.release(link)
         return Written(keeps_connection=self._keeps_caller)
 
     def _start(self) -> bytes:
@@ -104,12 +106,12 @@ class Exchange(asyncio.Protocol):
 
     @property
     def _is_reusable(self) -> bool:
-        """Whether the caller's next request may use the replica's connection."""
+        """Whether the exchange is whole, and the program will keep its connection open."""
         response = self._response
         is_sent = not isinstance(self._body, Upload) or (self._body.is_sent and self._is_writable.is_set())
         is_whole = is_sent and response.part is Part.COMPLETE and not self._is_lost
         may_close_silently = response.status >= 500  # as uvicorn does after an unhandled exception
-        return is_whole and response.keeps_connection and not may_close_silently and self._keeps_caller
+        return is_whole and response.keeps_connection and not may_close_silently
 
     # --- the connection to the replica -------------------------------------------------------------------------------
 

@@ -15,6 +15,7 @@ from orch.model.serving.routes import Target
 from orch.model.util.backoff import Backoff
 from orch.node.serving.relay import wire
 from orch.node.serving.relay.encryption import IngressSide, context_for
+from orch.node.serving.relay.pipe import reset
 from orch.node.serving.relay.wire import Order, State
 
 CONNECT_SECONDS: Final = 5.0
@@ -23,6 +24,10 @@ REUSE_SECONDS = 0.5
 """Far below the time after which web servers close an idle connection, so that no request meets such a close."""
 MAX_AGE = 1.0
 """Seconds. A connection that a caller kept busy would otherwise occupy a server with one thread for good."""
+SPARE_SECONDS = 5.0
+"""How long a TLS session waits for its next use. The relay closes such a connection after twice that time."""
+MAX_SPARES: Final = 256
+"""Of one replica."""
 BUFFER_BYTES: Final = 1 << 16
 MAX_HEADER_BYTES: Final = 1 << 16
 
@@ -51,6 +56,7 @@ class Replica(Backend):
     def __init__(self, target: Target, on_state: Callable[[], None]) -> None:
         super().__init__(target)
         self._on_state = on_state
+        self._spares: dict[_Spare, None] = {}
         self._watching = asyncio.create_task(self._keep_watching())
 
     async def _keep_watching(self) -> None:
@@ -80,7 +86,7 @@ class Replica(Backend):
     async def connect(self) -> Link:
         """A new connection to the program. Raises: NotSent."""
         try:
-            transport, received = await self._greet(Order.CONNECT)
+            transport, received = await self._greet_on_spare() or await self._greet(Order.CONNECT)
             try:
                 if wire.state_in(received, self.target.key) is not State.READY:
                     raise ConnectionRefusedError
@@ -90,6 +96,35 @@ class Replica(Backend):
         except OSError:
             raise NotSent from None
         return Link(transport, time.monotonic())
+
+    def release(self, link: Link) -> None:
+        """Close a connection to the program after a whole exchange. Its TLS session can then serve any caller.
+
+        A handshake takes as much CPU time as all the rest of a request with a new connection.
+        """
+        transport = link.transport
+        if isinstance(transport, IngressSide) and not transport.is_closing() and len(self._spares) < MAX_SPARES:
+            _Spare(transport, self.target.key, self._spares).release()
+        else:
+            transport.close()
+
+    async def _greet_on_spare(self) -> tuple[asyncio.Transport, bytes] | None:
+        """As `_greet` for `CONNECT`. None if there is no spare session, or if the relay does not respond there."""
+        if not self._spares:
+            return None
+        transport = next(reversed(self._spares)).take()
+        greeting = _Greeting(wire.greeting(self.target.key, Order.CONNECT))
+        transport.set_protocol(greeting)
+        greeting.connection_made(transport)
+        deadline = asyncio.get_running_loop().call_later(CONNECT_SECONDS, transport.abort)
+        try:
+            await greeting.is_over.wait()
+        except BaseException:
+            transport.abort()
+            raise
+        finally:
+            deadline.cancel()
+        return None if transport.is_closing() else (transport, greeting.received)
 
     @cached_property
     def _tls(self) -> ssl.SSLContext:
@@ -101,6 +136,7 @@ class Replica(Backend):
         async with asyncio.timeout(CONNECT_SECONDS):
             connection, _ = await loop.create_connection(asyncio.Protocol, target.host, target.port)
         try:
+            wire.probe_when_quiet(connection.get_extra_info("socket"))
             greeting = _Greeting(wire.greeting(target.key, order))
             is_encrypted = target.has_tls and leaves_host(connection)
             layer = IngressSide(self._tls, greeting) if is_encrypted else None
@@ -122,6 +158,8 @@ class Replica(Backend):
         backoff = Backoff(0.01, 1.0)
         while self.open:
             await asyncio.sleep(backoff.take())
+        for spare in tuple(self._spares):
+            spare.take().close()
 
 
 @final
@@ -142,24 +180,58 @@ class KeptLinks:
         link, expiry = self._kept.pop(replica)
         expiry.cancel()
         if time.monotonic() - link.opened_at > MAX_AGE:
-            link.transport.close()
+            replica.release(link)
+            return None
         return None if link.transport.is_closing() else link
 
     def keep(self, replica: Replica, link: Link) -> None:
         if self._is_closed:
-            link.transport.close()
+            replica.release(link)
             return
         link.transport.set_protocol(_Idle(link.transport))
         self._kept[replica] = link, asyncio.get_running_loop().call_later(REUSE_SECONDS, self._drop, replica)
 
     def _drop(self, replica: Replica) -> None:
         if link := self.take(replica):
-            link.transport.close()
+            replica.release(link)
 
     def close(self) -> None:
         self._is_closed = True
         for replica in tuple(self._kept):
             self._drop(replica)
+
+
+@final
+class _Spare(asyncio.Protocol):
+    """A TLS session that leads to no program. It is in `spares` from the relay's confirmation until its next use."""
+
+    def __init__(self, transport: asyncio.Transport, key: bytes, spares: dict[_Spare, None]) -> None:
+        self._transport, self._key, self._spares = transport, key, spares
+
+    def release(self) -> None:
+        self._expiry = asyncio.get_running_loop().call_later(SPARE_SECONDS, self._discard)
+        self._transport.set_protocol(self)
+        self._transport.write(wire.greeting(self._key, Order.RELEASE))
+
+    def take(self) -> asyncio.Transport:
+        self._expiry.cancel()
+        self._spares.pop(self, None)
+        return self._transport
+
+    def _discard(self) -> None:
+        """A relay that does not read would miss an orderly close."""
+        reset(self.take())
+
+    def data_received(self, data: bytes) -> None:
+        try:
+            wire.state_in(data, self._key)
+        except ConnectionError:  # the program has sent more than its response
+            self._discard()
+        else:
+            self._spares[self] = None
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self.take()
 
 
 @final
@@ -175,7 +247,7 @@ class _Idle(asyncio.Protocol):
 
 @final
 class _Greeting(asyncio.Protocol):
-    """A new connection's protocol, until the relay has responded."""
+    """Sends an order, and is the connection's protocol until the relay has responded."""
 
     def __init__(self, greeting: bytes) -> None:
         self.received = b""
@@ -183,7 +255,6 @@ class _Greeting(asyncio.Protocol):
         self._greeting = greeting
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        wire.probe_when_quiet(transport.get_extra_info("socket"))
         cast(asyncio.Transport, transport).write(self._greeting)
 
     def data_received(self, data: bytes) -> None:

@@ -51,6 +51,12 @@ def bytes_of(first_line: str, headers: CIMultiDict[str]) -> bytes:
     return "\r\n".join(lines).encode(errors="surrogateescape")
 
 
+def _only_chunk(data: bytes) -> bytes:
+    """The content, if the data is exactly one chunk in the usual form, as most reads of a model's stream are."""
+    size, _, rest = data.partition(b"\r\n")
+    return rest[:-2] if size == b"%x" % (len(rest) - 2) and rest.endswith(b"\r\n") else b""
+
+
 @final
 class ResponseReader:
     """Follows one response (stateful). `status` is 0 until the final head has arrived."""
@@ -71,6 +77,8 @@ class ResponseReader:
 
     def take(self, data: bytes) -> bytes:
         """The next bytes of the body. Raises: InvalidResponse."""
+        if self.part is Part.CHUNK_SIZE and not self._data and (chunk := _only_chunk(data)):
+            return chunk
         if data:
             self._data, self._at = self._data[self._at :] + data, 0
         body: list[bytes] = []

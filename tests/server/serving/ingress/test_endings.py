@@ -221,8 +221,9 @@ async def test_a_connection_to_a_program_closes_if(rig, monkeypatch, header, reu
 async def test_a_link_that_outlasts_its_caller_is_not_kept():
     links, link = relays.KeptLinks(), relays.Link(Mock(), time.monotonic())
     links.close()
-    links.keep("replica", link)
-    assert (link.transport.close.called, links.take("replica")) == (True, None)
+    links.keep(replica := Mock(), link)
+    replica.release.assert_called_once_with(link)
+    assert links.take(replica) is None
 
 
 async def test_a_connection_with_a_request_is_not_idle(rig):

@@ -79,3 +79,16 @@ def test_what_a_head_says_of_its_body(data, part, keeps_connection, length):
     reader, _ = read(data, 1000)
     assert (reader.part, reader.keeps_connection) == (part, keeps_connection)
     assert reader.headers.get("Content-Length") == length
+
+
+@given(st.lists(st.sampled_from([b"1", b"2", b"0", b"-1", b"a", b"\r\n", b"\n", b"\r"]), max_size=6).map(b"".join))
+def test_a_read_of_one_chunk_gives_the_result_of_single_bytes(data):
+    def outcome(pieces):
+        reader, _ = read(CHUNKED, 1000)
+        try:
+            return b"".join(map(reader.take, [*pieces, b"1\r\nz\r\n"])), reader.part
+        except InvalidResponse:
+            return None
+
+    for whole in (data, b"%x\r\n%b\r\n" % (len(data), data)):
+        assert outcome([whole]) == outcome(whole[at : at + 1] for at in range(len(whole)))
