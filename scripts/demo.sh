@@ -80,7 +80,8 @@ show orch run -input points:data -input line:weights evaluate.py </dev/null
 show orch data list
 
 title "serving: the model gets a URL, and answers a request"
-url=$(show orch serve -name line -replicas 0..2 -input line:weights server.py)
+# Only root can give a replica a network of its own. In the host's network, local accounts reach this toy model's port.
+url=$(show orch serve -name line -network host -replicas 0..2 -input line:weights server.py)
 token=$(show orch endpoint token line demo)
 TOKEN=$token no_proxy=127.0.0.1 show python -c "import os; from urllib.request import Request, urlopen
 print(urlopen(Request('$url/2', headers={'Authorization': 'Bearer ' + os.environ['TOKEN']})).read().decode())"

@@ -101,7 +101,7 @@ def test_with_acls_the_hosts_network_is_used_only_on_request(serve):
 def test_without_acls_the_hosts_network_replaces_a_missing_bridge(nodeless_world, cache, tmp_path, caplog):
     endpoint = orch.serve("app", name="chat", cluster=Space(nodeless_world).cluster, working_dir=tmp_path, wait=False)
     assert endpoint.job.describe()["TaskGroups"][0]["Networks"][0]["Mode"] == "host"
-    assert "use their hosts' networks" in caplog.text
+    assert not caplog.text
 
 
 def test_a_job_that_is_no_endpoint_is_left_alone(serve, space):

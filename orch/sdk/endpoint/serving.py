@@ -16,7 +16,6 @@ from orch.model.errors import BadRequest, Conflict, NotFound, OrchError
 from orch.model.runs.run_json import run_of
 from orch.model.spec.files.durations import format_duration
 from orch.model.spec.python.serve_settings import ServeSettings
-from orch.model.tenants.security import OWNER_ACCESSOR
 from orch.sdk.client import api
 from orch.sdk.client.sync_client import Client
 from orch.sdk.cluster import current
@@ -37,7 +36,11 @@ REMINDER_SECONDS: Final = 15.0
 NO_ROOM: Final = (
     "no further replica fits, so an old replica first finishes its requests and stops; new requests may wait"
 )
-NO_BRIDGE: Final = "no node can give a replica a network of its own, which needs root and iptables on Linux"
+NO_BRIDGE: Final = (
+    "no node can give a replica a network of its own, which needs root and iptables on Linux. To serve anyway, pass "
+    '-network host, or network="host" in Python: the program\'s own port is then open to callers without a token, '
+    "and on 127.0.0.1 to every account of its host"
+)
 
 
 def serve(program: str | Path, *args: str, wait: bool = True, **settings: Unpack[ServeSettings]) -> EndpointHandle:
@@ -61,10 +64,9 @@ def submit_release(settings: ServeSettings, program: str, args: Sequence[str]) -
     namespace = settings.get("namespace") or client.namespace or "default"
     offers = api.get_ingress(namespace=namespace).send(client)
     if not settings.get("network") and not offers["HasBridge"]:
-        if offers["NeedsToken"] and api.get_acl_token_self().send(client)["AccessorID"] != OWNER_ACCESSOR:
-            raise BadRequest(f"{NO_BRIDGE}. With -network host, the program's port is open to callers without a token")
-        log.warning("%s, so the replicas use their hosts' networks, where their own ports need no token", NO_BRIDGE)
-        options.settings["network"] = "host"
+        if offers["NeedsToken"]:
+            raise BadRequest(NO_BRIDGE)
+        options.settings["network"] = "host"  # an open cluster has no token that the program's port could bypass
     existing = _existing(client, namespace, options.name)
     needed = (Path(program).resolve(),) * is_script
     run = options.prepare(Path(program).stem, plan, {}, needed, shown_as="", connect=lambda: client)
