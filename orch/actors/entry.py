@@ -16,7 +16,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from orch.common.owner import owner_secret, ray_token
+from orch.common.owner import server_secret
 from orch.common.platform import LINUX
 from orch.common.platform.memory_tuning import (
     calm_collector,
@@ -87,7 +87,7 @@ def _open_server(settings: ServerSettings) -> Receiver:
     address = ray.util.get_node_ip_address()  # type: ignore[no-untyped-call]
     on_ray = OnRay(settings, cluster, RayPeers(), address)
     launcher = RayLauncher(cluster, settings.cluster_id, settings.data_dir)
-    secret = owner_secret(ray_token(os.environ)) if requires_token() else ""
+    secret = server_secret(os.environ) if requires_token() else ""
     server = open_server(settings, on_ray.peers, launcher, on_ray=on_ray, owner_secret=secret)
     server.run_data.gateway.host = address
     return server

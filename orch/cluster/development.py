@@ -14,12 +14,12 @@ from orch.actors.hosts.host_calls import in_this_process
 from orch.actors.hosts.host_checks import check_port
 from orch.cluster.changes import KEYRING, Changes
 from orch.cluster.dev_ray.home import DATA, clear_homes, temporary_home
-from orch.cluster.dev_ray.kept_data import claimed, kept_directory, stored_names
+from orch.cluster.dev_ray.kept_data import SECRET_FILE, claimed, kept_directory, kept_secret, stored_names
 from orch.cluster.dev_ray.own_ray import private_ray, set_ray_environment
 from orch.cluster.ray_job import check_not_joined, environment
 from orch.cluster.shutdown import down
 from orch.cluster.startup import Running, up
-from orch.common.owner import owner_secret, ray_token, read_token
+from orch.common.owner import SECRET_FILE_VARIABLE, read_token
 from orch.common.platform.private_files import write_private
 from orch.config.files import Setting
 from orch.config.files.loader import HOST_VARIABLE
@@ -61,7 +61,11 @@ def dev(
         handlers = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)}
         ray_dir = home / "ray"
         ray_dir.mkdir(0o700)
-        with _shared_secret(settings.http_port) as share, private_ray(ray_dir, {HOST_VARIABLE: ""}) as own:
+        variables = {HOST_VARIABLE: "", SECRET_FILE_VARIABLE: str(directory / SECRET_FILE)}
+        with (
+            _shared_secret(settings.http_port, kept_secret(directory)) as share,
+            private_ray(ray_dir, variables) as own,
+        ):
             try:
                 for number, handler in handlers.items():  # Ray installs handlers that exit at once
                     signal.signal(number, handler)
@@ -76,12 +80,12 @@ def dev(
 
 
 @contextmanager
-def _shared_secret(port: int) -> Iterator[Callable[[], None]]:
-    """Let this user's other commands find the owner's secret, since only this process has its Ray's token.
+def _shared_secret(port: int, secret: str) -> Iterator[Callable[[], None]]:
+    """Let this user's other commands find the owner's secret by the port, wherever the data is.
 
     Yields a function that writes the secret again.
     """
-    path, secret = dev_file(os.environ, port), owner_secret(ray_token(os.environ))
+    path = dev_file(os.environ, port)
 
     def share() -> None:
         try:

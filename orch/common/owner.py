@@ -1,4 +1,4 @@
-"""The owner's secret: a management token that is derived from Ray's token, and that no server stores.
+"""The owner's secret: a management token that is derived from Ray's token, and that is in no server's state.
 
 Whoever holds Ray's token controls all hosts anyway. The derivation is one-way, so the secret gives no access to Ray.
 """
@@ -13,6 +13,8 @@ from typing import Final
 
 AGENT_TOKEN_FILE: Final = "/etc/orch/ray-token"
 """Where `orch agent` reads Ray's token by default."""
+SECRET_FILE_VARIABLE: Final = "ORCH_OWNER_SECRET_FILE"
+"""Set by `orch dev`, whose Ray has a new token at each start. The file has the secret, and stays with the data."""
 PROOF_PATH: Final = "/.well-known/orch-owner"
 """A server responds here with `proof_of` its secret, for the parameter `nonce`."""
 
@@ -43,6 +45,13 @@ def owner_secret(token: str) -> str:
         return ""
     digits = hmac.digest(os.fsencode(token), b"orch owner secret", "sha256").hex()
     return "-".join((digits[:8], digits[8:12], digits[12:16], digits[16:20], digits[20:32]))
+
+
+def server_secret(environment: Mapping[str, str]) -> str:
+    """The secret that a server with this environment accepts. Raises: OSError."""
+    if path := environment.get(SECRET_FILE_VARIABLE):
+        return read_token(Path(path))
+    return owner_secret(ray_token(environment))
 
 
 def proof_of(secret: str, nonce: str) -> str:

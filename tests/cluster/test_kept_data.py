@@ -13,9 +13,10 @@ from pathlib import Path
 import pytest
 
 from orch.cli.main import main
-from orch.cluster.dev_ray.kept_data import claimed, kept_directory
+from orch.cluster.dev_ray.kept_data import SECRET_FILE, claimed, kept_directory, kept_secret
 from orch.config.settings.records import ClusterSettings
 from orch.model.errors import StorageError
+from orch.sdk.launch.uploads.credentials import is_named_like_credentials
 from tests.support.ports import free_port
 from tests.support.wait import wait_until
 
@@ -59,6 +60,15 @@ def test_temporary_contradicts_a_data_directory(tmp_path: Path, capsys: pytest.C
     assert "pass only one of them" in capsys.readouterr().err
 
 
+def test_the_owners_secret_stays_with_the_data_and_is_private(tmp_path: Path) -> None:
+    secret = kept_secret(tmp_path)
+    assert kept_secret(tmp_path) == secret != kept_secret(tmp_path / "other")
+    assert sys.platform == "win32" or (tmp_path / SECRET_FILE).stat().st_mode & 0o077 == 0
+    assert is_named_like_credentials(SECRET_FILE)
+    (tmp_path / SECRET_FILE).unlink()
+    assert kept_secret(tmp_path) != secret
+
+
 @contextmanager
 def dev(home: Path, port: int, *flags: str) -> Iterator[Callable[..., str]]:
     """Yields a function that runs a command against the cluster."""
@@ -87,12 +97,16 @@ def test_the_next_start_has_the_data_but_not_the_flags(tmp_path: Path) -> None:
     port = free_port()
     with dev(tmp_path, port, "-option=memory_total_mb=7777") as orch:
         orch("run", "-name=first", "train.py")
+        variables = orch("context", "env")
+        assert kept_secret(tmp_path / f".local/state/orch/dev/global-{port}") in variables
         orch("data", "put", "scripts", "train.py")
         assert '"MemoryMB": 7777' in orch("node", "status", "-self", "-json")
     with dev(tmp_path, port, "-temporary") as orch:
         assert "first" not in orch("ls")
+        assert orch("context", "env") != variables
         orch("data", "put", "passing", "train.py")
     with dev(tmp_path, port) as orch:
+        assert orch("context", "env") == variables
         assert "trained" in orch("logs", "first")
         orch("outputs", "first")
         assert (project / "model.txt").read_text() == "weights"

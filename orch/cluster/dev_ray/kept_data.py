@@ -5,14 +5,21 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import Final
 from urllib.parse import quote
+from uuid import uuid4
 
+from orch.common.owner import read_token
+from orch.common.platform.private_files import write_private
 from orch.common.storage.data_dir import lock_directory, own_directory
 from orch.config.settings.records import ClusterSettings
 from orch.config.settings.stored import read_settings
 from orch.model.errors import UserError
+
+SECRET_FILE: Final = ".secret"
+"""In the data directory. Uploads omit a file of this name."""
 
 
 def kept_directory(settings: ClusterSettings, *, has_fake_nodes: bool = False) -> Path:
@@ -46,6 +53,19 @@ def claimed(directory: Path) -> Iterator[Path]:
         yield own_directory(directory, mode=0o711)
     finally:
         os.close(lock)
+
+
+def kept_secret(directory: Path) -> str:
+    """The owner's secret of a claimed directory, so that a client's token outlasts a restart. Raises: UserError."""
+    path = directory / SECRET_FILE
+    try:
+        with suppress(FileNotFoundError):
+            if secret := read_token(path):
+                return secret
+        write_private(path, secret := str(uuid4()))
+    except OSError as error:
+        raise UserError(f"cannot keep the owner's token in {path}: {error.strerror}") from None
+    return secret
 
 
 def stored_names(directory: Path) -> set[str]:

@@ -15,7 +15,7 @@ import orch
 from orch.cluster.development import _shared_secret
 from orch.common.owner import owner_secret
 from orch.core.operations.acl import UUID, ExchangeOneTimeToken
-from orch.model.errors import Forbidden, OrchError
+from orch.model.errors import BadRequest, Forbidden, OrchError
 from orch.sdk.client import owner
 from orch.sdk.client.async_client import AsyncClient
 from orch.sdk.client.sync_client import Client
@@ -101,10 +101,8 @@ def test_the_secret_of_orch_dev_counts_beside_another_token_of_ray(cluster, monk
 def test_an_orch_dev_that_loses_the_port_leaves_the_secret_of_the_winner(tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     path = owner.dev_file(os.environ, 1)
-    monkeypatch.setenv("RAY_AUTH_TOKEN", RAY_TOKEN)
-    with _shared_secret(1) as share:
-        monkeypatch.setenv("RAY_AUTH_TOKEN", "of the loser")
-        with _shared_secret(1):
+    with _shared_secret(1, OWNER) as share:
+        with _shared_secret(1, "of the loser"):
             share()
         assert path.read_text() == OWNER
     assert not path.exists()
@@ -178,11 +176,14 @@ def test_the_account_of_a_listener_is_observed(bound):
     assert not list(owner.listening_accounts("127.0.0.1", port))
 
 
-def test_the_owner_serves_on_a_host_without_a_bridge(cluster, tmp_path, monkeypatch):
+def test_without_a_bridge_even_the_owner_must_choose_the_hosts_network(cluster, tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
     (tmp_path / "app").mkdir()
     own = orch.Cluster(Client(cluster.address))
-    endpoint = orch.serve("app", name="chat", cluster=own, working_dir=tmp_path / "app", wait=False)
+    settings = {"name": "chat", "cluster": own, "working_dir": tmp_path / "app", "wait": False}
+    with pytest.raises(BadRequest, match="pass -network host"):
+        orch.serve("app", **settings)
+    endpoint = orch.serve("app", network="host", **settings)
     assert endpoint.job.describe()["TaskGroups"][0]["Networks"][0]["Mode"] == "host"
 
 
