@@ -36,6 +36,7 @@ from orch.model.errors import BadRequest
 from orch.sdk.launch.functions.bindings import Binding
 from orch.sdk.launch.functions.global_sides import Sides, chosen_side
 from orch.sdk.launch.functions.module_graph import FUNCTIONS, Key, Reads, dotted, graph_of, in_scope, is_store
+from orch.sdk.launch.uploads.credentials import is_named_like_credentials
 from orch.task.calls.import_reads import describes_process
 from orch.task.calls.picklers import CACHED
 from orch.task.calls.pickling import log_once
@@ -53,7 +54,7 @@ INPUTS: Final = re.compile(
 )
 """Names through which a program reads its environment, arguments and files."""
 ENVIRONMENT_READERS: Final = frozenset({"environ", "environb", "getenv"})
-DOTENV_READERS: Final = frozenset({"dotenv_values", "BaseSettings"})
+DOTENV_READERS: Final = frozenset({"dotenv_values", "get_key", "DotEnv", "BaseSettings"})
 PLACE: Final = re.compile(
     r"__file__|__path__|__spec__|cuda|mps|xpu|accelerator|is_available|(local_|list_physical_)?devices|(local_)?device_count"
     r"|get_rank|get_world_size|COMM_WORLD|cpu_count|sched_getaffinity|psutil|gethostname|getfqdn|uname|platform|getpid"
@@ -341,17 +342,15 @@ class ModuleState:
         """The slot's variable with its pickled value, of at most `limit` bytes. Raises: BadRequest."""
         variable = Variable(slot.module, slot.path, side)
         variable.pieces = _without_secrets(self._pickled(value, limit), self._environment.secrets)
-        if self._is_private(slot):
+        reads = self._graph.reads((slot.module, node) for node in slot.code)
+        if _reads_credentials(reads) or self._reads_hidden_variable(reads):
             self.private += [piece for piece in variable.pieces if isinstance(piece, bytes)]
         importers = self._importers.get((slot.module, slot.path[0]), ())
         variable.aliases = [key for key in importers if _value_of(key) is value]
         return variable
 
-    def _is_private(self, slot: _Slot) -> bool:
-        """Whether the code reads a dotenv file, or a variable of the caller that the job does not show."""
-        reads = self._graph.reads((slot.module, node) for node in slot.code)
-        if reads.words & DOTENV_READERS:
-            return True
+    def _reads_hidden_variable(self, reads: Reads) -> bool:
+        """Whether the code reads a variable of the caller that the job does not show."""
         if not reads.words & ENVIRONMENT_READERS:
             return False
         names = reads.strings.intersection(os.environ).difference(self._environment.names)
@@ -432,6 +431,28 @@ def _is_plain_attribute(module: str, path: tuple[str, ...]) -> bool:
 def _is_input(reads: Reads) -> bool:
     """Whether the code reads the program's environment, arguments or files."""
     return any(map(INPUTS.fullmatch, reads.words))
+
+
+def _reads_credentials(reads: Reads) -> bool:
+    """Whether the code calls a reader of dotenv files, or reads an input and names a credential file.
+
+    A library outside `site-packages` counts as the user's code, so its functions are globals and no words.
+    """
+    if reads.words & DOTENV_READERS or any(name in DOTENV_READERS for _, name in reads.globals):
+        return True
+    return _is_input(reads) and any(map(is_named_like_credentials, reads.strings))
+
+
+def credential_strings(modules: Mapping[str, ModuleType]) -> Iterator[str]:
+    """The strings in these modules' globals, dictionaries and settings objects that come from credential files.
+
+    Raises: BadRequest.
+    """
+    graph = graph_of(modules)
+    for key, code in graph.writers.items():
+        if _reads_credentials(graph.reads((key[0], node) for node in code)) and not callable(value := _value_of(key)):
+            members = value if isinstance(value, dict) else getattr(value, "__dict__", {})
+            yield from (text for text in (value, *members.values()) if isinstance(text, str))
 
 
 def _describes_node(reads: Reads) -> bool:

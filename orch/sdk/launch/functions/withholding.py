@@ -8,9 +8,12 @@ import re
 import sys
 from collections.abc import Iterable, Mapping
 from pathlib import Path
+from types import ModuleType
 from typing import Final
 
+from orch.common.imported_files import is_installed
 from orch.sdk.launch.functions.bundle import Bundle
+from orch.sdk.launch.functions.module_state import DOTENV_READERS, credential_strings
 from orch.sdk.launch.settings.run_variables import RunVariables
 from orch.sdk.launch.settings.shell_values import MIN_NAMED_LENGTH, shell_values_in
 from orch.sdk.launch.uploads.upload import Files
@@ -21,6 +24,7 @@ MAX_WHOLE_BYTES: Final = 16 << 10
 """Of the pickles that are withheld whole, together. The rest of a run's 64 KiB is for its other secrets."""
 _DIRECTORY: Final = f"lib/{program.DIRECTORY}"
 _PICKLES: Final = ("function", "variables")
+_DOTENV_NAMES: Final = DOTENV_READERS | {"dotenv"}
 
 
 def withhold(bundle: Bundle, variables: RunVariables, shell: Mapping[str, str]) -> tuple[Bundle, RunVariables]:
@@ -33,6 +37,7 @@ def withhold(bundle: Bundle, variables: RunVariables, shell: Mapping[str, str]) 
     sources = _content(entries, "sources")
     origins = [shell, *_dotenv_files()]
     texts = [text for data in pickles.values() for text in _texts_in(data, sources, variables, origins)]
+    texts += [text for text in _dotenv_texts() if any(text in data for data in pickles.values())]
     wanted = sorted(
         {*texts, *_smallest(bundle.private)}, key=lambda part: (-len(part), part)
     )  # a part may contain another
@@ -68,6 +73,19 @@ def _dotenv_files() -> list[dict[str, str]]:
     files = nearby_variables({Path.cwd(), Path(script or "script").absolute().parent})
     # The field of a settings class has the variable's name in lower case.
     return [{**{name.lower(): value for name, value in file.items()}, **file} for file in files]
+
+
+def _dotenv_texts() -> list[bytes]:
+    """What the user's modules have read from dotenv files. The script has a copy of each value that it imports."""
+    if "dotenv" not in sys.modules:
+        return []
+    readers = {
+        name: module
+        for name, module in sys.modules.copy().items()
+        if type(module) is ModuleType and name != "__main__" and not vars(module).keys().isdisjoint(_DOTENV_NAMES)
+    }
+    own = {name: module for name, module in readers.items() if not is_installed(vars(module).get("__file__") or "")}
+    return [text.encode(errors="surrogatepass") for text in credential_strings(own) if len(text) >= MIN_NAMED_LENGTH]
 
 
 def _texts_in(

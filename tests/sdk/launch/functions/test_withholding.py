@@ -2,10 +2,13 @@
 
 import json
 import os
+import shutil
 import subprocess
 import sys
+from pathlib import Path
 from types import SimpleNamespace
 
+import dotenv
 import pytest
 
 from orch.sdk.launch.functions.withholding import MAX_WHOLE_BYTES
@@ -97,6 +100,34 @@ def test_a_dotenv_value_in_a_global_of_the_script_is_not_stored(call, tmp_path, 
     write(tmp_path, {file: "DB_PASSWORD=sesame"})
     done = call(f"from dotenv import dotenv_values\nX = {read}", is_script=True)
     assert (done.value, b"sesame" in done.stored) == ({"DB_PASSWORD": "sesame"}, False)
+
+
+@cases(
+    ("files", "source", "is_script"),
+    dotenv_outside_site_packages=({}, "from dotenv import dotenv_values\nX = dotenv_values('../keys')['KEY']", False),
+    one_key=({}, "import dotenv\nX = dotenv.get_key('../keys', 'KEY')", False),
+    another_reader=(
+        {"conf/prod.env": "KEY=canary-of-a-file"},
+        "X = open('../conf/prod.env').read().partition('=')[2]",
+        False,
+    ),
+    imported_by_the_script=(
+        {"project/keys.py": "from dotenv import dotenv_values\nALL = dotenv_values('../keys')"},
+        "from keys import ALL\nX = ALL['KEY']\ndef unused(): return ALL",
+        True,
+    ),
+    imported_whole=(
+        {"project/keys.py": "from dotenv import dotenv_values\nX = dotenv_values('../keys')['KEY']"},
+        "from keys import X",
+        True,
+    ),
+)
+def test_a_modules_dotenv_value_is_not_stored(call, tmp_path, request, files, source, is_script):
+    write(tmp_path, files)
+    if "outside" in request.node.name:
+        shutil.copytree(Path(dotenv.__file__).parent, tmp_path / "project/dotenv")
+    done = call(source, is_script=is_script)
+    assert (done.value, b"canary" in done.stored) == ("canary-of-a-file", False)
 
 
 def test_a_secret_in_a_global_of_the_script_is_not_stored(call):
