@@ -24,7 +24,11 @@ EXAMPLES: Final[dict[str, tuple[tuple[str, str], ...]]] = {
     "run": (("-gpus 1 python train.py --epochs 3", "run a program"), *_RUN),
     "ls": (("", "unfinished runs, then the newest"), ("-all 'sweep-*'", "all runs whose name matches")),
     "logs": (("-f", "follow your latest run"), ("-n 20 baseline", "the end of the run with this name")),
-    "outputs": (("", "download the files of your latest run"), ("-list baseline", "list the files of a run")),
+    "outputs": (
+        ("", "download the files of your latest run"),
+        ("baseline out/model.pt", "download one file of a run"),
+        ("-list baseline", "list the files of a run"),
+    ),
     "cancel": (
         ("baseline", "stop one run"),
         ("'sweep-*'", "list the matching runs, and ask"),

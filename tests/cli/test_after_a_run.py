@@ -233,7 +233,7 @@ def test_the_last_line_names_the_short_command_where_that_command_does_the_same(
         advice = re.search(r"orch outputs sh-\w+", person.type(f"{run} sh -c '{script}'").lines[-1])[0]
         assert person.type(advice).code == 0 and (person.directory / name).read_text() == "new\n"
     assert "orch outputs touch-" in person.pipe(f"{run} touch piped")[2]
-    assert "orch job outputs -new " in person.type(f"{run} -output named touch named unnamed").lines[-1]
+    assert "orch outputs -new " in person.type(f"{run} -output named touch named unnamed").lines[-1]
 
 
 def test_the_cause_of_an_array_is_its_item(person):

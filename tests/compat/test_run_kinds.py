@@ -10,9 +10,7 @@ from orch.common.run_data.transfer import read_files
 from orch.core.run_data.data_trees import tree_entries
 from orch.core.run_data.manifest import chunks_of
 from orch.model.levels import FORMAT_VERSION
-from orch.model.run_data.owners import UploadOwner, key_of
-from orch.sdk.launch.downloads.versions import own_manifests
-from orch.sdk.launch.transfers import open_store
+from orch.sdk.launch.downloads.versions import open_chunks, own_manifests
 from tests.compat.opening import OWN_PYTHON, TIMEOUT, WITH_RUN_DATA, opened, python_of, require_python, stdout_of
 from tests.compat.pin_run_kinds import LARGE_ARGUMENT, OWN_ORCH, SHELL_POOL, images
 from tests.support import serving
@@ -142,7 +140,7 @@ def test_the_note_and_the_warning_of_a_version_are_read(stored, fixtures):
 
 def test_a_version_that_reuses_a_pack_outlasts_the_first_version(stored, tmp_path):
     data, client = stored.cluster.data, stored.cluster.client
-    with open_store(client, ("default", key_of(UploadOwner(upload_id=""))), TIMEOUT) as store:
+    with open_chunks(client) as store:
         entries = [tree_entries(read_files(store, own_manifests(client, f"images@{number}"))) for number in (1, 2)]
     assert set(chunks_of(entries[0])) < set(chunks_of(entries[1]))
     data.get("images@1", tmp_path / "1")

@@ -48,11 +48,11 @@ def test_a_version_has_a_note_and_metadata(team):
 
 def test_the_uis_list_of_files_follows_the_sharing(team, world, tmp_path):
     def listed(reader):
-        return reader.cluster.client.get(f"/v1/ui/data-files/{team.name}/set@1").data["Items"]
+        return reader.cluster.client.get("/v1/tree", data=f"{team.name}/set@1").data["Items"]
 
     other = type(team)(world, tmp_path)
     team.put("set", {"d/a": "12"})
     with pytest.raises(orch.OrchError, match="set"):
         listed(other)
     team.data.share("set", other.name)
-    assert listed(team) == listed(other) == [{"Path": "d/a", "Size": 2, "IsLink": False}]
+    assert listed(team) == listed(other) == [{"Name": "d/a", "Size": 2}]

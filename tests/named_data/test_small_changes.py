@@ -14,12 +14,10 @@ from orch.core.run_data.data_trees import tree_entries
 from orch.core.run_data.manifest import Entry, Manifest, chunks_of
 from orch.core.state.run_data import stored
 from orch.model.errors import StorageError
-from orch.model.run_data.owners import UploadOwner, key_of
 from orch.model.util.sizes import MIB
 from orch.node.run_data.tasks import input_room
 from orch.sdk.client.sync_client import Client
-from orch.sdk.launch.downloads.versions import SharedVersion, own_manifests
-from orch.sdk.launch.transfers import open_store
+from orch.sdk.launch.downloads.versions import SharedVersion, open_chunks, own_manifests
 from orch.server.api.routes import version_files
 from tests.named_data.teams import Team, failure, output
 from tests.support.steered_run import PINNED
@@ -33,7 +31,7 @@ def stored_bytes(team):
 
 def stored_entries(team, ref):
     client = team.cluster.client
-    with open_store(client, (team.name, key_of(UploadOwner(upload_id=""))), 10) as remote:
+    with open_chunks(client) as remote:
         return tree_entries(read_files(remote, own_manifests(client, ref)))
 
 

@@ -157,6 +157,9 @@ NAMED: Final = {
     "server/history/test_results.py::test_a_result_shows_its_expiry_and_one_command_keeps_it": "job keep -undo",
     "sdk/test_attempts.py::test_a_gang_can_restore_only_each_ranks_own_files": "run -restore-own-files",
     "cli/runs/test_run_on_terminal.py::test_a_program_runs_from_a_subdirectory": "run -root",
+    "cli/commands/test_outputs.py::test_paths_fetch_single_files_and_a_list_may_be_json": (
+"job outputs -json, outputs -json"
+),
     "cli/runs/test_run_on_terminal.py::test_the_last_line_fetches_a_forgotten_output": "job outputs -new, outputs -new",
     "cli/runs/test_run_on_terminal.py::test_items_share_their_files_on_request": "run -reuse",
     "sdk/test_streams.py::test_other_kinds_of_input": "run -stdin",

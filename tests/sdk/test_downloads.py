@@ -44,8 +44,8 @@ def test_edited_and_new_files_are_named_after_ctrl_c(running, tmp_path):
         assert process.stdout.readline() == b"ready\n"
         process.send_signal(signal.SIGINT)
         errors = process.communicate(timeout=60)[1].decode()
-    assert "no -output names them: c.ipynb\n" in errors
-    advice = re.search(r"`orch (.*)` downloads: a.ipynb\n", errors)[1].split()
+    assert "The run wrote a.ipynb, c.ipynb\n" in errors
+    advice = re.search(r"To download the files: orch (.*)\n", errors)[1].split()
     assert (tmp_path / "a.ipynb").read_text() == "old"
     assert cli(running, tmp_path, "job", "outputs", "-edits", "-list", advice[-1]).stdout.split() == ["4", "a.ipynb"]
     assert cli(running, tmp_path, *advice).returncode == 0

@@ -17,7 +17,9 @@ from orch.model.run_data.stored import split_digests
 from orch.model.runs.calls import ITEM_WORK, Outcome
 from orch.model.runs.item_records import Span
 from orch.sdk.array import item_outputs
+from orch.sdk.client import api
 from orch.sdk.jobs.handle import JobHandle
+from orch.sdk.jobs.stored_files import Wanted, take
 from orch.task.items.item_record import Head
 from tests.sdk.spaces import packed, texts_below
 from tests.support import run_blocks
@@ -54,12 +56,15 @@ def interrupt(space, files, slot="0" * 8):
     return space.store(entries=entries, part={"work": ITEM_WORK, "slot": slot})
 
 
-def download(space, directory, checkpoint=False, **settings):
+def sizes_of(space, **settings):
+    files = take(space.client, space.key, Wanted(**settings), None).tree.files()
+    return {name: entry.size for name, entry in files.items()}
+
+
+def download(space, directory, **settings):
     warnings = []
-    done = item_outputs.download(
-        space.client, space.key, directory, checkpoint=checkpoint, warn=warnings.append, **settings
-    )
-    assert done.has_changes == bool(done.names) and all((directory / name).exists() for name in done.names)
+    done = take(space.client, space.key, Wanted(**settings), directory, warnings.append)
+    assert done.tree.is_empty == (not done.names) and all((directory / name).exists() for name in done.names)
     return texts_below(directory), warnings
 
 
@@ -70,7 +75,7 @@ def test_only_the_files_that_several_items_wrote_get_new_names(space, tmp_path):
     files, (note,) = download(space, tmp_path)
     assert files == {"out/r.item-0.txt": "zero", "out/r.item-1.txt": "one", "out/r.item-2.txt": "two", "out/own": "own"}
     assert note.startswith("Several items wrote out/r.txt,")
-    sizes = item_outputs.describe(space.client, space.key, checkpoint=False).sizes()
+    sizes = sizes_of(space)
     assert sizes == {name: len(text) for name, text in files.items()}
 
 
@@ -83,7 +88,7 @@ def test_each_item_can_have_a_directory(space, tmp_path, fields, settings):
     register(space, 2, **fields)
     finish(space, [0, 1], {"0/out/r": "zero", "1/out/r": "one"})
     assert download(space, tmp_path, **settings) == ({"item-0/out/r": "zero", "item-1/out/r": "one"}, [])
-    sizes = item_outputs.describe(space.client, space.key, checkpoint=False, **settings).sizes()
+    sizes = sizes_of(space, **settings)
     assert sizes == {"item-0/out/r": 4, "item-1/out/r": 3}
 
 
@@ -98,9 +103,9 @@ def test_a_checkpoint_or_a_generation_of_an_array_is_an_ordinary_download(space,
     finish(space, [0], {"0/out/r": "item"})
     first = space.store({"out/a": "first"})
     space.store({"ckpt/b": "state"})
-    assert download(space, tmp_path / "checkpoint", checkpoint=True)[0] == {"ckpt/b": "state"}
+    assert download(space, tmp_path / "checkpoint", kind="checkpoint")[0] == {"ckpt/b": "state"}
     assert download(space, tmp_path / "generation", generation=first)[0] == {"out/a": "first"}
-    assert item_outputs.describe(space.client, space.key, checkpoint=False, generation=first).sizes() == {"out/a": 5}
+    assert sizes_of(space, generation=first) == {"out/a": 5}
 
 
 def test_an_output_that_no_item_wrote_is_named(space, tmp_path):
@@ -184,14 +189,14 @@ def test_a_token_that_cannot_read_the_job_gets_an_ordinary_download(space, tmp_p
 
     space.register()
     space.store({"out/a": "a"})
-    monkeypatch.setattr(item_outputs.api, "get_job", lambda *_, **__: SimpleNamespace(send=deny))
+    monkeypatch.setattr(api, "get_job", lambda *_, **__: SimpleNamespace(send=deny))
     assert download(space, tmp_path)[0] == {"out/a": "a"}
 
 
 def test_the_checkpoint_of_an_array_is_listed_without_the_items_outputs(space):
     register(space, 1)
     space.store({"ckpt/b": "state"})
-    assert item_outputs.describe(space.client, space.key, checkpoint=True).sizes(checkpoint=True) == {"ckpt/b": 5}
+    assert sizes_of(space, kind="checkpoint") == {"ckpt/b": 5}
 
 
 def test_a_long_log_of_an_item_is_read_from_its_blob(space):
@@ -200,3 +205,16 @@ def test_a_long_log_of_an_item_is_read_from_its_blob(space):
     space.report(Outcome(call=0, head=Head(0, 0, 3, 3, "values-0.100000").encode()))
     (item,) = JobHandle(space.client, "run", space.name).items()
     assert (item.log(), item.log(stderr=True)) == ("out", "err")
+
+
+@cases(
+    "settings, names",
+    a_path_that_several_items_wrote=({"paths": ["out/r"]}, ["out/r.item-0", "out/r.item-1"]),
+    the_file_of_one_item=({"paths": ["out/r.item-1", "out/own"]}, ["out/own", "out/r.item-1"]),
+    a_path_in_each_directory=({"paths": ["out/r"], "item_directories": True}, ["item-0/out/r", "item-1/out/r"]),
+    the_directory_of_one_item=({"paths": ["item-1"], "item_directories": True}, ["item-1/out/own", "item-1/out/r"]),
+)
+def test_paths_choose_among_the_files_of_items(space, tmp_path, settings, names):
+    register(space, 2)
+    finish(space, [0, 1], {"0/out/r": "zero", "1/out/r": "one", "1/out/own": "own"})
+    assert sorted(download(space, tmp_path, **settings)[0]) == names

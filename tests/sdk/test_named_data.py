@@ -297,7 +297,7 @@ def test_the_list_of_a_shared_version_may_arrive_in_any_parts(data, space, monke
 
 
 def test_a_reader_is_warned_of_files_on_which_the_ranks_differ(data, monkeypatch, caplog):
-    monkeypatch.setattr(named_data, "contest_warning", lambda ref, ranks: f"{ref} has only one")
+    monkeypatch.setattr(versions, "contest_warning", lambda ref, ranks: f"{ref} has only one")
     data.files("corpus")
     assert caplog.messages == ["corpus@2 has only one"]
 

@@ -11,7 +11,7 @@ import pytest
 import orch
 from orch.common.run_data.remote import Remote
 from orch.core.run_data.chunks import digest_of
-from orch.sdk.launch.downloads.outputs import describe
+from orch.sdk.jobs.stored_files import Wanted, take
 from tests.support.marks import needs_isolation
 from tests.support.projects import cli, write
 from tests.support.wait import wait_until
@@ -107,7 +107,7 @@ def test_included_unseen_and_left_files(running, tmp_path):
     assert (done.returncode, done.stdout) == (0, "1234.5 0o100750 False\n"), done.stderr
     assert [path.read_text() for path in tmp_path.glob(".orch-kept/*/study.db")] == ["ten trials"]
     assert "no -output names them: model.pt\nTo download the new files: " in done.stderr
-    assert "them: model.pt, study.db\n" in cli(running, tmp_path, "run", "-include", "data", "m.py").stderr
+    assert "The run wrote model.pt, study.db\n" in cli(running, tmp_path, "run", "-include", "data", "m.py").stderr
 
 
 @pytest.mark.parametrize(("flags", "ending"), [([], "exit(3)"), (["-time-limit=5s"], "time.sleep(600)")])
@@ -136,7 +136,9 @@ def test_a_shell_takes_the_same_flags(running, start, tmp_path):
 
 def test_outputs_of_a_running_task_are_marked(running, start, tmp_path):
     run = start("import time; open('metrics', 'w').write('epoch 1'); time.sleep(600)", outputs=["metrics"])
-    wait_until(lambda: describe(run.client, ("default", run.id)).sizes(), "a generation", timeout=2 * TIMEOUT)
+    wait_until(
+        lambda: take(run.client, ("default", run.id), Wanted(), None).tree.files(), "a generation", timeout=2 * TIMEOUT
+    )
     assert "these files are not final" in cli(running, tmp_path, "job", "outputs", run.id).stderr
     run.stop()
 

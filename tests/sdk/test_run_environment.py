@@ -153,7 +153,7 @@ def test_a_run_knows_its_commit_and_starts_a_program_from_windows(running, tmp_p
     done = cli(running, tmp_path, "run", "-memory=300MiB", "--", "./run.sh")
     assert (done.returncode, done.stdout) == (0, "v1.2.0\nhttps://example.com/c\n"), done.stderr
     assert "CRLF" in done.stderr
-    assert "New files" not in done.stderr
+    assert "The run wrote" not in done.stderr
     job = orch.run_command("true", cluster=running.cluster, working_dir=tmp_path, memory=100).wait("complete", TIMEOUT)
     assert job.describe()["Orch"]["Run"]["Commit"] == git(tmp_path, "rev-parse", "HEAD")
 

@@ -31,7 +31,6 @@ from orch.task.pasting import shell_word
 if TYPE_CHECKING:
     from orch.model.spec.python.run_settings import ProgramSettings
     from orch.sdk.jobs.handle import JobHandle
-    from orch.sdk.launch.downloads.outputs import Stored
     from orch.sdk.script.piped_input import PipedInput
 
 _LISTED_FLAGS: Final = (
@@ -138,7 +137,7 @@ def _run_program(call: Call) -> int:
         if piped is not None:
             name_left_files(call, job)
         return STOPPED
-    stored = _collect(call, job)
+    note = _collect(call, job)
     try:
         code = _explain_failure(call, job, problem) if problem else 0
     except Failure as failure:
@@ -151,37 +150,33 @@ def _run_program(call: Call) -> int:
         _suggest_resume(call, job)
     else:
         name_published(call, job)
-    if note := stored.left_note:
+    if note:
         call.warn(note)
     if stream_error:
         raise Failure(stream_error, code=code or 1)
     return code
 
 
-def _collect(call: Call, job: JobHandle) -> Stored:
-    """Download the outputs, and return what the run has stored."""
-    from orch.sdk.launch.downloads.outputs import Stored, describe
+def _collect(call: Call, job: JobHandle) -> str:
+    """Download the declared outputs, and return the note that names the run's other files."""
+    from orch.sdk.jobs.stored_files import files_note
 
     if call.texts("output"):
         with call.trying(f"Error: cannot download the outputs; try `{call.command_for('job outputs', job.id)}`"):
-            return outputs.download(call, job.id, outputs.local_top(call, job.id)).stored
-    with suppress(OrchError):  # only hints depend on the response
-        return describe(job.client, (job.namespace, job.id), outage_seconds=0)
-    return Stored()
+            return outputs.download(call, job.id, outputs.local_top(call, job.id)).note
+    return files_note(job.client, (job.namespace, job.id))
 
 
 def name_left_files(call: Call, job: JobHandle) -> None:
     """Name the new and the edited files of a run that was stopped."""
-    from orch.sdk.launch.downloads.outputs import describe
+    from orch.sdk.jobs.stored_files import files_note
 
     with suppress(OrchError, KeyboardInterrupt):
         is_stopping = any(alloc["ClientStatus"] == "running" for alloc in job._allocations())
-        if note := describe(job.client, (job.namespace, job.id), outage_seconds=0).left_note:
+        if note := files_note(job.client, (job.namespace, job.id)):
             call.warn(note)
         elif is_stopping:
-            call.warn(
-                f"Once the run has stopped, `{call.command_for('job outputs', job.id)}` names its new and edited files"
-            )
+            call.warn(f"Once the run has stopped, `{call.command_for('outputs', job.id)}` downloads its files")
 
 
 def _suggest_resume(call: Call, job: JobHandle) -> None:
@@ -218,7 +213,7 @@ def _follow(call: Call, job: JobHandle, piped: PipedInput) -> tuple[str, str, st
     streams = RunStreams(call, job, piped, over)
     problem = ""
     try:
-        import_module("orch.sdk.launch.downloads.outputs")  # while the task starts, instead of after its exit
+        import_module("orch.sdk.jobs.stored_files")  # while the task starts, instead of after its exit
         job.wait("complete", timeout=math.inf)
     except Forbidden as error:
         raise Failure(f"Error: {error}\nJob {job.id} keeps running, but this token cannot follow the job") from error

@@ -12,23 +12,19 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, cast, final
 
-from msgspec.structs import replace
-
 from orch.cli.command import Call
 from orch.cli.commands.job import outputs
 from orch.cli.commands.job.items import reason_of
 from orch.cli.commands.named_data import name_published
 from orch.cli.failure import Failure
 from orch.cli.runs.run_hints import hint_for
-from orch.core.run_data.tree import is_within
 from orch.model.errors import OrchError
 from orch.model.spec.python.run_settings import ProgramSettings
 from orch.sdk.array.item_results import Item
 from orch.sdk.function.results import RemoteError
 from orch.sdk.jobs.handle import JobHandle
 from orch.sdk.jobs.progress import OVER
-from orch.sdk.launch.downloads.outputs import describe
-from orch.sdk.launch.settings.run_options import CODE
+from orch.sdk.jobs.stored_files import files_note
 from orch.sdk.progress_bar import ProgressBar
 from orch.task.processes.standard_input import unread_bytes
 
@@ -97,19 +93,12 @@ def follow_array(call: Call, job: JobHandle, settings: ProgramSettings) -> int:
 
 def _left_note(job: JobHandle, top: Path, declared: Sequence[str]) -> str:
     """An interrupted item leaves its `declared` paths in the worker's directory, but those are stored."""
-    roots = [os.fsencode(f"{CODE}/{Path(os.path.relpath(path, top)).as_posix()}") for path in declared]
+    besides = [Path(os.path.relpath(path, top)).as_posix() for path in declared]
     with suppress(OrchError):  # only a hint depends on the responses
         for state in job._watch("complete", EXIT_SECONDS, time.monotonic()):
             if all(alloc["ClientStatus"] in OVER for alloc in state.allocs):
                 break
-        stored = describe(job.client, (job.namespace, job.id), outage_seconds=0)
-        manifests = []
-        for manifest in stored.manifests:
-            left = tuple(path for path in manifest.left if not is_within(path, roots))
-            left_count = manifest.left_count - len(manifest.left) + len(left)
-            edited = tuple(entry for entry in manifest.edited if not is_within(entry.path, roots))
-            manifests.append(replace(manifest, left=left, left_count=left_count, edited=edited))
-        return stored._replace(manifests=manifests).left_note
+        return files_note(job.client, (job.namespace, job.id), besides)
     return ""
 
 

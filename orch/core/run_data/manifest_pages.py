@@ -6,13 +6,13 @@ A page is a `Manifest` with some of the `entries`, or some of the `unchanged` fi
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import Final, NamedTuple, final
+from typing import Final, final
 
 import msgpack
 import msgspec
 from msgspec.structs import replace
 
-from orch.core.run_data.manifest import Entry, Kind, Manifest, decode
+from orch.core.run_data.manifest import Entry, Manifest, decode
 from orch.model.errors import BadRequest
 
 PAGE_ENTRIES = 2000
@@ -67,35 +67,6 @@ def joined(pages: Iterable[Manifest]) -> Manifest:
         entries += map(compact, page.entries)
         unchanged += map(compact, page.unchanged)
     return Manifest(entries=tuple(entries), unchanged=tuple(unchanged))
-
-
-class FilePage(NamedTuple):
-    """The files and links on the page `number`, from 1, of a list with `total` files and links."""
-
-    files: list[Entry]
-    number: int
-    total: int
-
-
-def file_page(entries: Iterable[Entry], number: int, size: int, total: int | None) -> FilePage:
-    """A page for a person to look at; the last page if `number` is past the end.
-
-    If the `total` is known, the entries after the page are not read.
-    """
-    files: list[Entry] = []
-    reached = 1
-    count = 0
-    for entry in entries:
-        if entry.kind is Kind.DIRECTORY:
-            continue
-        count += 1
-        if len(files) < size:
-            files.append(entry)
-        elif reached < number:
-            files, reached = [entry], reached + 1
-        elif total is not None:
-            return FilePage(files, reached, total)
-    return FilePage(files, reached, count)
 
 
 @final

@@ -19,11 +19,6 @@ from orch.sdk.array.item_results import Contents
 _KINDS: Final = {"file": Kind.FILE, "directory": Kind.DIRECTORY, "link": Kind.SYMLINK}
 
 
-def sha256(block: bytes) -> bytes:
-    """The hash of a listing's digests."""
-    return hashlib.sha256(block).digest()
-
-
 @final
 class ListedBlocks:
     """A `Source` whose chunks are the blocks of the listed files."""
@@ -32,6 +27,11 @@ class ListedBlocks:
         self._contents = contents
         self._spans: dict[bytes, Span] = {}
         self._lock = threading.Lock()
+
+    @staticmethod
+    def digest_block(block: bytes) -> bytes:
+        """The hash of a listing's digests."""
+        return hashlib.sha256(block).digest()
 
     def entries(self, head: Head, declared: Sequence[str]) -> list[Entry]:
         """What an item wrote below the declared outputs. Raises: OrchError."""

@@ -191,6 +191,24 @@ class Forecast(TypedDict, total=False):
     Jobs: list[ForecastEntry] | None
 
 
+class OutputFile(TypedDict, total=False):
+    """One stored file. `item` is the index of the array's item that wrote the file."""
+
+    Name: str
+    Size: int
+    IsLink: bool
+    Item: int | None
+
+
+class TreePage(TypedDict, total=False):
+    """The files on a `page`, from 1, of a stored tree with `total` files."""
+
+    Items: list[OutputFile] | None
+    Total: int
+    Page: int
+    Pages: int
+
+
 class WebhookStatus(TypedDict, total=False):
     """A webhook, with the counts of its notifications."""
 

@@ -41,12 +41,21 @@ class Checkpoint(Record):
 
 
 class OutputFile(Record):
-    """One output file of a run. `item` is the index of the array's item that wrote the file."""
+    """One stored file. `item` is the index of the array's item that wrote the file."""
 
     name: str
     size: int
     is_link: bool = False
     item: int | None = None
+
+
+class TreePage(Record):
+    """The files on a `page`, from 1, of a stored tree with `total` files."""
+
+    items: tuple[OutputFile, ...]
+    total: int
+    page: int
+    pages: int
 
 
 class Outputs(Record):

@@ -1,11 +1,10 @@
-"""The output files of an array's items, as manifests that an ordinary download applies."""
+"""The files of an array's items, as one tree."""
 
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from pathlib import Path
 from typing import Final, NamedTuple, final
 
 from msgspec.structs import replace
@@ -13,26 +12,21 @@ from msgspec.structs import replace
 from orch.common.run_data.remote import Remote
 from orch.common.run_data.transfer import read_content, read_generation
 from orch.core.run_data import manifest as manifests
-from orch.core.run_data.chunks import digest_of
 from orch.core.run_data.item_manifests import outputs_by_item, with_item_names
-from orch.core.run_data.manifest import Entry, Manifest
+from orch.core.run_data.manifest import Entry, Manifest, Role
+from orch.core.run_data.stored_trees import Tree, tree_of
 from orch.core.run_data.tree import ancestors
-from orch.formats.run_data.listed_blocks import ListedBlocks, sha256
-from orch.model.errors import BadRequest, Forbidden, NotFound
+from orch.formats.run_data.listed_blocks import ListedBlocks
+from orch.model.errors import NotFound
 from orch.model.responses.job_blocks import ArrayRun
-from orch.model.run_data.stored import JobKey
+from orch.model.run_data.stored import Generation, JobKey
 from orch.model.runs.item_records import INTERRUPTED
-from orch.model.runs.run_json import run_of
-from orch.sdk.client import api
 from orch.sdk.client.sync_client import Client
 from orch.sdk.function.results import OutcomeReader
-from orch.sdk.launch.downloads import outputs as stored
-from orch.sdk.launch.downloads.checkout import Checkout, decoded
-from orch.sdk.launch.downloads.outputs import Download, Stored
-from orch.sdk.launch.retries import patiently
-from orch.sdk.launch.transfers import OUTAGE_SECONDS, listed, open_store, shown
+from orch.sdk.launch.downloads.checkout import decoded
+from orch.sdk.launch.transfers import listed, shown
 
-_CODE: Final = b"local/code"
+_CODE: Final = b"local/code/"
 
 
 class _Output(NamedTuple):
@@ -46,122 +40,86 @@ class _Output(NamedTuple):
     is_listed: bool = False
 
 
-def _array_of(client: Client, job: JobKey, *, checkpoint: bool, item_directories: bool) -> ArrayRun | None:
-    """The block of an array with outputs; None for any other download. Raises: BadRequest."""
-    request = api.get_job(job[1], namespace=job[0] or None, history=True)
-    with suppress(Forbidden, NotFound):
-        array = None if checkpoint else run_of(patiently(lambda: request.send(client))).get("Array")
-        if array is not None and array.get("Outputs"):
-            return {**array, "ItemDirectories": True} if item_directories else array
-        if item_directories:
-            raise BadRequest("item directories apply only to the outputs of an array")
-    return None
-
-
-def describe(
-    client: Client, job: JobKey, *, checkpoint: bool, item_directories: bool = False, generation: str = ""
-) -> Stored:
-    """As `outputs.describe`, but also for an array."""
-    if not (
-        array := _array_of(client, job, checkpoint=checkpoint or bool(generation), item_directories=item_directories)
-    ):
-        return stored.describe(client, job, generation=generation)
-    with open_store(client, job, OUTAGE_SECONDS) as remote:
-        return Stored(manifests=_ItemOutputs(client, job, remote, array).manifests)
-
-
-def download(
-    client: Client,
-    job: JobKey,
-    directory: Path,
-    *,
-    checkpoint: bool,
-    warn: Callable[[str], None],
-    item_directories: bool = False,
-    generation: str = "",
-) -> Download:
-    """As `outputs.download`, but also for an array."""
-    if not (
-        array := _array_of(client, job, checkpoint=checkpoint or bool(generation), item_directories=item_directories)
-    ):
-        return stored.download(client, job, directory, checkpoint=checkpoint, warn=warn, generation=generation)
-    names = []
-    with open_store(client, job, OUTAGE_SECONDS) as remote:
-        outputs = _ItemOutputs(client, job, remote, array)
-        for manifest, is_listed in zip(outputs.manifests, (False, True), strict=True):
-            if written := Stored(manifests=[manifest]).changes(checkpoint=False)[0]:
-                checkout = Checkout(directory, job[1], digest_block=sha256 if is_listed else digest_of)
-                names += stored.check_out(checkout, outputs.blocks if is_listed else remote, written, {}, warn)
-    for note in outputs.notes:
-        warn(note)
-    return Download(names, bool(names), Stored(manifests=outputs.manifests))
-
-
 @final
-class _ItemOutputs:
-    """What the items wrote, under local names. The second of `manifests` has the files that `blocks` serves."""
+class ItemOutputs:
+    """What the items wrote, under names that fit into one directory. Raises: OrchError."""
 
-    def __init__(self, client: Client, job: JobKey, remote: Remote, array: ArrayRun) -> None:
+    def __init__(
+        self,
+        client: Client,
+        job: JobKey,
+        remote: Remote,
+        generations: Sequence[Generation],
+        array: ArrayRun,
+        item_directories: bool,
+    ) -> None:
         self._reader = OutcomeReader(client, *job, math.inf)
         self._remote = remote
-        self._declared = array.get("Outputs") or []
+        self.declared = array.get("Outputs") or []
         self._items = self._reader.items()
         self.blocks = ListedBlocks(self._reader.contents)
-        self.notes: list[str] = []
         outputs = list(self._finished())
-        if len(self._items) < array["Items"]:
-            outputs += self._interrupted()
+        interrupted = self._interrupted(generations) if len(self._items) < array["Items"] else []
+        self._interrupted_items = sorted({output.item for output in interrupted})
+        outputs += interrupted
         paths = {output.entry.path for output in outputs}
         present = set(map(decoded, paths | ancestors(paths)))
-        named = list(_in_directories(outputs) if array.get("ItemDirectories") else self._merged(outputs))
-        self.manifests = [_manifest(named, is_listed=False), _manifest(named, is_listed=True)]
-        if unwritten := [name for name in self._declared if name not in present]:
-            self.notes.append(f"Warning: no item has written the output {listed(unwritten)}")
+        self._unwritten = [name for name in self.declared if name not in present]
+        self._has_directories = item_directories or bool(array.get("ItemDirectories"))
+        entries = self._renamed(outputs)
+        self.tree = _checked_tree(entries)
+        pairs = list(zip(outputs, entries, strict=True))
+        self.written_as = {
+            decoded(new.path): decoded(old.entry.path) for old, new in pairs if new.path != old.entry.path
+        }
+        """By its name in the tree, the name under which an item wrote each renamed file."""
+        self.in_listings = {decoded(new.path) for old, new in pairs if old.is_listed}
+        """The names of the files whose content `blocks` has."""
+
+    def notes(self, taken: Tree) -> Iterator[str]:
+        """What the user must know about a part of the tree."""
+        if self._interrupted_items:
+            indexes = listed(list(map(str, self._interrupted_items)))
+            yield f"Warning: the files of interrupted items are not final: {indexes}"
+        renamed = [name for name in self.written_as if name in taken.written]
+        if renamed and not self._has_directories:
+            yield (
+                f"Several items wrote {listed(sorted({self.written_as[name] for name in renamed}))}, so each file has "
+                f"its item's index in the name, as in {shown(renamed[0])}; -item-directories keeps the names"
+            )
+        if self._unwritten:
+            yield f"Warning: no item has written the output {listed(self._unwritten)}"
 
     def _finished(self) -> Iterator[_Output]:
         contents = self._reader.contents
         by_blob: dict[str, dict[int, list[Entry]]] = {}
         for item in self._items:
             if not (blob := item._head.manifest):
-                entries = self.blocks.entries(item._head, self._declared)
+                entries = self.blocks.entries(item._head, self.declared)
                 yield from (_Output(item.index, entry, is_listed=True) for entry in entries)
                 continue
             if blob not in by_blob:
                 manifest = manifests.decode(b"".join(read_content(self._remote, contents.locate(blob))))
-                by_blob[blob] = outputs_by_item(manifest, self._declared)
+                by_blob[blob] = outputs_by_item(manifest, self.declared)
             yield from (_Output(item.index, entry) for entry in by_blob[blob].pop(item.index, ()))
 
-    def _interrupted(self) -> Iterator[_Output]:
+    def _interrupted(self, generations: Sequence[Generation]) -> list[_Output]:
         """What the items without an outcome had written when their workers ended."""
         newest: dict[int, list[Entry]] = {}
-        for generation in reversed(self._remote.describe().generations):
+        for generation in reversed(generations):
             with suppress(NotFound):  # a running item has replaced the generation
-                newest |= outputs_by_item(read_generation(self._remote, generation), self._declared, INTERRUPTED + b"/")
+                newest |= outputs_by_item(read_generation(self._remote, generation), self.declared, INTERRUPTED + b"/")
         indexes = sorted(newest.keys() - {item.index for item in self._items})
-        if indexes:
-            self.notes.append(
-                f"Warning: the files of interrupted items are not final: {listed(list(map(str, indexes)))}"
-            )
-        return (_Output(index, entry) for index in indexes for entry in newest[index])
+        return [_Output(index, entry) for index in indexes for entry in newest[index]]
 
-    def _merged(self, outputs: Sequence[_Output]) -> Iterator[_Output]:
-        entries, renamed = with_item_names([(output.item, output.entry) for output in outputs])
-        if renamed:
-            shared = listed(sorted({decoded(path) for _, path in renamed}))
-            self.notes.append(
-                f"Several items wrote {shared}, so each file has its item's index in the name, "
-                f"as in {shown(decoded(next(iter(renamed.values()))))}; -item-directories keeps the names"
-            )
-        return (output._replace(entry=entry) for output, entry in zip(outputs, entries, strict=True))
+    def _renamed(self, outputs: Sequence[_Output]) -> list[Entry]:
+        if self._has_directories:
+            return [replace(entry, path=b"item-%d/%s" % (item, entry.path)) for item, entry, _ in outputs]
+        return with_item_names([(item, entry) for item, entry, _ in outputs])[0]
 
 
-def _in_directories(outputs: Sequence[_Output]) -> Iterator[_Output]:
-    for item, entry, is_listed in outputs:
-        yield _Output(item, replace(entry, path=b"item-%d/%s" % (item, entry.path)), is_listed)
-
-
-def _manifest(outputs: Sequence[_Output], *, is_listed: bool) -> Manifest:
-    by_path = {output.entry.path: output.entry for output in outputs if output.is_listed == is_listed}
-    entries = tuple(replace(by_path[path], path=_CODE + b"/" + path) for path in sorted(by_path))
-    encoded = manifests.encode(Manifest(entries=entries, outputs=(_CODE,)))
-    return manifests.decode(encoded)  # which rejects a path that leads elsewhere
+def _checked_tree(entries: Sequence[Entry]) -> Tree:
+    """Raises: BadRequest for a path that leads elsewhere, which a listing may have."""
+    by_path = {entry.path: entry for entry in entries}
+    placed = tuple(replace(by_path[path], path=_CODE + path) for path in sorted(by_path))
+    return tree_of([manifests.decode(manifests.encode(Manifest(entries=placed)))], Role.ITEM, decoded)

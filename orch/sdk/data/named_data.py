@@ -8,26 +8,25 @@ import os
 import posixpath
 import secrets
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, final
 
 import msgspec
 
-from orch.common.run_data.transfer import Source, read_files, read_generation
-from orch.core.run_data import manifest as manifests
-from orch.core.run_data.data_trees import contest_warning, root_of_output, subtree, tree_entries
+from orch.common.run_data.transfer import read_generation
+from orch.core.run_data.data_trees import root_of_output, subtree, tree_entries
 from orch.core.run_data.manifest import Entry, Kind
 from orch.model.errors import BadRequest, Conflict, NotFound, OrchError, UserError
 from orch.model.run_data.data_info import DataInfo, DataVersionInfo
 from orch.model.run_data.data_refs import DataRef, OutputRef, check_name, parse_source
-from orch.model.run_data.owners import UploadOwner, key_of
+from orch.model.run_data.owners import UploadOwner, VersionOwner, key_of
 from orch.sdk.client import api
 from orch.sdk.client.sync_client import Client
 from orch.sdk.launch.downloads.checkout import decoded
 from orch.sdk.launch.downloads.mirror import update_directory
-from orch.sdk.launch.downloads.versions import SharedVersion, own_manifests, packed_files
+from orch.sdk.launch.downloads.versions import open_version, packed_files
 from orch.sdk.launch.retries import patiently
 from orch.sdk.launch.settings.nearest_names import suggesting_names
 from orch.sdk.launch.transfers import OUTAGE_SECONDS, listed, open_store, parents
@@ -109,7 +108,7 @@ class NamedData:
                 upload = secrets.token_hex(16)
                 pinned = self._pinned_base(base) if base else ""
                 if pinned:
-                    with self._open(pinned) as (_, ranks):
+                    with open_version(client, DataRef.parse(pinned)) as (_, ranks):
                         files.set_base(map(_as_new, tree_entries(ranks)))
                 files.store(
                     client, (namespace, key_of(UploadOwner(upload_id=upload))), partial(packed_files, client, name)
@@ -163,7 +162,7 @@ class NamedData:
 
     def files(self, ref: str) -> dict[str, int]:
         """The size of each file of a version, by path."""
-        with self._open(ref) as (_, ranks):
+        with open_version(self._connect(), self._pinned(ref)) as (_, ranks):
             return {decoded(one.path): one.size for one in tree_entries(ranks) if one.kind is not Kind.DIRECTORY}
 
     def get(self, ref: str, directory: str | Path) -> builtins.list[Path]:
@@ -176,11 +175,12 @@ class NamedData:
 
     def _download(self, ref: str, directory: str | Path) -> builtins.list[str]:
         """Returns the files' names. The entries are freed before `get` makes a path of each name."""
-        parsed = DataRef.parse(ref)
-        name = f"{parsed.namespace or self._connect().namespace or 'default'}/{parsed.name}"
-        with self._open(ref) as (source, ranks):
+        pinned = self._pinned(ref)
+        namespace = pinned.namespace or self._connect().namespace or "default"
+        version = VersionOwner(name=pinned.name, number=pinned.number)
+        with open_version(self._connect(), pinned) as (source, ranks):
             by_name = {decoded(entry.path): entry for entry in tree_entries(ranks)}
-            names = update_directory(Path(directory), name, source, by_name, log.warning)
+            names = update_directory(Path(directory), namespace, version, source, by_name, log.warning)
         if others := sorted(_other_files(Path(directory), by_name)):
             log.warning("Warning: %s also has files that are not in %s: %s", directory, ref, listed(others))
         return names
@@ -217,20 +217,8 @@ class NamedData:
         with suggesting_names(client, ref):
             return request(str(ref)).send(client)
 
-    @contextmanager
-    def _open(self, text: str) -> Iterator[tuple[Source, builtins.list[manifests.Manifest]]]:
-        client, ref = self._connect(), self.show(text).versions[0].ref
-        if DataRef.parse(ref).namespace:
-            shared = SharedVersion(client, ref)
-            yield shared, [shared.manifest]
-            return
-        with open_store(
-            client, (client.namespace or "default", key_of(UploadOwner(upload_id=""))), OUTAGE_SECONDS
-        ) as remote:
-            ranks = read_files(remote, own_manifests(client, ref))
-            if warning := contest_warning(ref, ranks):
-                log.warning("%s", warning)
-            yield remote, ranks
+    def _pinned(self, ref: str) -> DataRef:
+        return DataRef.parse(self.show(ref).versions[0].ref)
 
 
 def _means_newest(base: str, name: str) -> bool:

@@ -367,6 +367,7 @@ class JobHandle(CallResults[R]):
         self,
         directory: str | Path = ".",
         *,
+        paths: Sequence[str | Path] = (),
         wait: bool = True,
         timeout: float | None = None,
         checkpoint: bool = False,
@@ -375,24 +376,34 @@ class JobHandle(CallResults[R]):
     ) -> list[Path]:
         """Write the job's outputs, or else its `checkpoint`, below a directory. Returns the files.
 
-        With `edits`, writes the other uploaded files that the run changed, such as notebooks.
+        For a run without `outputs`, these are all files that the run has created or changed. With `paths`, only those
+        files and directories are fetched, which may also be in the checkpoint or among the run's other files.
+        With `edits`, writes only the uploaded files that the run changed and that no output names, such as notebooks.
         `generation` chooses an ID of `generations()` instead of the newest files.
         A local file is moved to `.orch-kept` if the run deleted the file, or replaces a version that the run never saw.
         Waits until the job has ended, with or without success; without `wait`, takes what was stored last.
         Raises: NotFound if the job has stored no such files; Timeout.
         """
-        from orch.sdk.jobs.stored_files import download
+        from orch.sdk.jobs.stored_files import FileKind, Wanted, take
 
         if edits and checkpoint:
             raise TypeError("pass either edits or checkpoint")
+        if isinstance(paths, str | Path):
+            raise TypeError(f"paths is a list, such as [{str(paths)!r}]")
         seconds = math.inf if timeout is None else timeout
         with Interruptible(self, "download()"):
             begun = self._arrive("complete", seconds)
             if wait:
                 states = self._watch("complete", seconds, begun)
                 next(one for one in states if one.is_over and one.job["Status"] == "dead")
-        job = (self.namespace, self.id)
-        return download(self.client, job, Path(directory), checkpoint=checkpoint, edits=edits, generation=generation)
+        kind: FileKind = "edits" if edits else "checkpoint" if checkpoint else "outputs"
+        wanted = Wanted(kind, [Path(path).as_posix() for path in paths], generation)
+        taken = take(self.client, (self.namespace, self.id), wanted, Path(directory), log.warning)
+        if taken.note:
+            log.warning("%s", taken.note)
+        if not taken.is_found:
+            raise NotFound(f"job {self.id!r} has stored no {kind}")
+        return [Path(directory) / name for name in taken.names]
 
     def generations(self) -> list[StoredGeneration]:
         """The stored generations of the checkpoint and outputs, newest first for each task."""
@@ -469,6 +480,7 @@ class JobHandle(CallResults[R]):
         self,
         directory: str | Path = ".",
         *,
+        paths: Sequence[str | Path] = (),
         wait: bool = True,
         timeout: float | None = None,
         checkpoint: bool = False,
@@ -477,7 +489,7 @@ class JobHandle(CallResults[R]):
     ) -> list[Path]:
         """As `download`."""
         download = partial(self.download, directory, wait=wait, timeout=timeout, generation=generation)
-        return await threads.run(lambda: download(checkpoint=checkpoint, edits=edits))
+        return await threads.run(lambda: download(paths=paths, checkpoint=checkpoint, edits=edits))
 
     async def stop_async(self, *, purge: bool = False) -> None:
         """The async version of `stop`."""

@@ -1,12 +1,11 @@
 """`outputs` and `job outputs`: which files of a run come back, and where to."""
 
+import json
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
 import orch
-from orch.sdk.launch.downloads import outputs as downloads
 from tests.cli.commands.members import SMALL
 from tests.cli.commands.responses import respond, with_fields
 from tests.support.cases import cases
@@ -41,16 +40,31 @@ def test_a_run_with_outputs_gives_its_other_files_only_on_request(member):
     assert files(".") == {"notes": "old", "result": "r"}
 
 
-def test_a_run_without_outputs_gives_its_new_files_and_to_the_short_command_its_edits(member):
+def test_a_run_without_outputs_gives_its_new_files_and_its_edits(member):
     write(Path.cwd(), {"notes": "old"})
     job = member.finish("printf n > fresh; printf e > notes")
-    assert names(member("outputs -list")) == ["notes", "fresh"]
+    assert names(member("outputs -list")) == ["fresh", "notes"]
     member("outputs -checkpoint", code=1)
-    assert files(".") == {"notes": "old"}
-    member(f"job outputs {job.id}")
+    member("outputs -new")
     assert files(".") == {"notes": "old", "fresh": "n"}
-    member("outputs")
+    member(f"job outputs {job.id}")
     assert files(".") == {"notes": "e", "fresh": "n"}
+
+
+def test_paths_fetch_single_files_and_a_list_may_be_json(member):
+    job = member.finish("printf r > result; printf no > fresh; ln -s fresh link", outputs=["result", "link"])
+    assert json.loads(member("outputs -list -json").out) == [
+        {"Name": "link", "Size": 0, "IsLink": True},
+        {"Name": "result", "Size": 1, "IsLink": False},
+    ]
+    assert member(f"job outputs -list -json -checkpoint {job.id}").out.strip() == "[]"
+    assert names(member(f"outputs -list {job.id} .")) == ["fresh", "link", "result"]
+    assert "the nearest name is result" in member(f"outputs {job.id} fresh resutl", code=1).err
+    assert "-json needs -list" in member("outputs -json", code=1).err
+    assert "A path is empty" in member(f"outputs {job.id} ''", code=1).err
+    assert files(".") == {}
+    member(f"outputs {job.id} link")
+    assert files(".") == {"link": "no", "fresh": "no"}
 
 
 def test_a_run_from_a_subdirectory_writes_below_the_top_of_its_upload(member, monkeypatch):
@@ -61,6 +75,8 @@ def test_a_run_from_a_subdirectory_writes_below_the_top_of_its_upload(member, mo
     Path("result").unlink()
     member("outputs")
     assert files(".") == {"keep": "", "result": "r"}
+    for path in ("result", "sub/result"):
+        assert names(member(f"outputs -list {member.cluster.jobs()[0].id} {path}")) == ["sub/result"]
 
 
 def test_missing_files_are_an_error_that_says_why(member):
@@ -71,8 +87,8 @@ def test_missing_files_are_an_error_that_says_why(member):
     assert "has not started" not in member("outputs", code=1).err
     member.finish("true")
     for flag, error in {
-        "": "-output PATH",
-        "-list": "-output PATH",
+        "": "no outputs",
+        "-list": "no outputs",
         "-new": "no new files",
         "-edits": "no edits",
     }.items():
@@ -102,19 +118,3 @@ def test_the_advice_for_missing_outputs_with(member, monkeypatch, status, allocs
     respond(monkeypatch, f"/v1/job/{job.id}/allocations", stubs)
     error = member(f"job outputs -checkpoint -list {job.id}", code=1).err
     assert "has stored no checkpoint" in error and ("has not started" in error) == is_queued
-
-
-def test_files_that_are_only_on_the_node_count_as_new_files(member, monkeypatch):
-    member.queue("a")
-    stored = SimpleNamespace(new_files={}, left_files=["large"], edits={}, changes_note="", lost_changes_note="")
-    stored.sizes = lambda **_: {}
-    monkeypatch.setattr(downloads, "describe", lambda *_, **__: stored)
-    monkeypatch.setattr("orch.sdk.array.item_outputs.describe", lambda *_, **__: stored)
-    for flags in ("-new -list", "-list"):
-        assert member(f"outputs {flags}").out.split() == ["on", "the", "node", "large"]
-    member("outputs -list -item-directories", code=1)
-    nothing = SimpleNamespace(names=[], has_changes=False, stored=stored)
-    monkeypatch.setattr("orch.sdk.array.item_outputs.download", lambda *_, **__: nothing)
-    taken = SimpleNamespace(names=["large"], stored=stored)
-    monkeypatch.setattr("orch.sdk.launch.downloads.new_files.download_new_files", lambda *_, **__: taken)
-    assert member(f"job outputs -o out {member.cluster.jobs()[0].id}").err == "Downloaded out/large\n"

@@ -28,7 +28,7 @@ def test_a_run_streams_its_output_and_brings_back_and_publishes_its_files(member
     assert ran.out == "out\n" and ran.err.startswith(f"Running as job {job.id}\nerr\n")
     assert Path("result").read_text() == "r\n" and not Path("stray").exists()
     assert "Published weights@1 (2 B)" in ran.err and "-resume" not in ran.err
-    assert "job outputs -new " in ran.err.splitlines()[-1] and "names them: stray" in ran.err
+    assert "outputs -new " in ran.err.splitlines()[-1] and "names them: stray" in ran.err
     shown = fields(member(f"job status {job.id}").out)
     assert shown["Published"] == "weights@1 (2 B); versions never expire"
     assert re.fullmatch(r"\w+ queued, \w+ restoring, \w+ running, 0s lost", shown["Time"])
@@ -147,7 +147,7 @@ def test_a_shell_has_the_exit_code_of_its_session_and_names_new_files(member, tm
         monkeypatch.setattr(sys, "stdin", keys)
         ran = member(f"shell -token {member.root.token} {SMALL} -meta own=1", code=4)
     job = only_job(member)
-    assert "42" in ran.out and "names them: made" in ran.err
+    assert "42" in ran.out and "The run wrote made" in ran.err
     member.await_end(job)
     assert job.describe()["Meta"] == {"own": "1"} and "Shell" in job.describe()["Orch"]["Run"]
 

@@ -152,18 +152,15 @@ def test_a_run_that_cannot_fit_says_so_with_numbers(terminal):
         terminal.type(re.search(f"`(.* {job})`", warning)[1])
 
 
-def test_the_last_line_fetches_a_forgotten_output(terminal, monkeypatch):
-    monkeypatch.setattr("orch.node.run_data.tasks.undeclared.EDITED_BYTES", 100)
+def test_the_last_line_fetches_a_forgotten_output(terminal):
     terminal.write("big+1.pt", "mine")
     line = "orch run -exclude big+1.pt sh -c 'echo 1 >model.pt; seq 2000000 >big+1.pt'"
     last = terminal.type(line).splitlines()[-1]
-    assert "Downloaded model.pt, big+1.pt" in terminal.type(last.partition(": ")[2])
+    assert "Downloaded big+1.pt, model.pt" in terminal.type(last.partition(": ")[2])
     assert terminal.type("cat model.pt; seq 2000000 | cmp - big+1.pt; cat .orch-kept/*/big+1.pt") == "1\nmine"
-    assert "Downloaded again/model.pt" in terminal.type(
-        shlex.join(["orch", "job", "outputs", "-o", "again", last.split()[-1]])
-    )
+    assert "again/model.pt" in terminal.type(shlex.join(["orch", "job", "outputs", "-o", "again", last.split()[-1]]))
     assert re.fullmatch(
-        r" +2  model.pt\n on the node  big\+1.pt\n",
+        r" +14888896  big\+1.pt\n +2  model.pt\n",
         terminal.type(shlex.join(["orch", "outputs", "-new", "-list", last.split()[-1]])),
     )
 
@@ -172,8 +169,6 @@ def test_outputs_fetches_the_results_of_a_repeated_run(terminal):
     terminal.write("fit.py", "import sys\nfor name in sys.argv[2:]: open(name, 'w').write(sys.argv[1])")
     for version, names, seen in (("1", "model", "1"), ("2", "model", "2"), ("3", "model log", "33")):
         job = re.search(r"Running as job (\S+)", terminal.type(f"orch run python fit.py {version} {names}"))[1]
-        if version == "2":
-            assert "has stored no outputs" in terminal.type(f"orch job outputs {job}", 1)
         assert "-edits" not in terminal.type("orch outputs fit.py")
         assert terminal.type(f"cat {names}") == seen
     assert sorted(terminal.type(f"orch outputs -list {job}").split()) == ["1", "1", "log", "model"]

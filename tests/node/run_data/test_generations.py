@@ -11,7 +11,7 @@ from orch.core.run_data.chunks import digest_of
 from orch.model.tenants.shares import Pool
 from orch.node.fs.disk_space import Disk
 from orch.sdk.client.run_data import resume
-from orch.sdk.launch.downloads.outputs import download
+from orch.sdk.jobs.stored_files import Wanted, take
 from tests.support import run_blocks
 from tests.support.history import batch, cli
 from tests.support.steered_run import GANG, PINNED
@@ -342,7 +342,7 @@ def test_a_download_names_the_outputs_of_which_several_ranks_wrote_a_version(run
     run.start('write("out/score", str(rank)), write("out/same"), write(f"out/{rank}")', outputs=["out"], **GANG)
     run.end("failed")
     warnings = []
-    download(run.client, (run.namespace, run.name), tmp_path / "download", warn=warnings.append)
+    take(run.client, (run.namespace, run.name), Wanted(), tmp_path / "download", warnings.append)
     assert (tmp_path / "download/out/score").read_text() == "1"
     assert warnings == [
         "Warning: several nodes have written different versions of out/score; the download has only one"

@@ -7,7 +7,7 @@ from orch.core.state.workloads.job_history import histories, saved_allocs
 from orch.model.values import DAY
 from orch.node.fs import spool
 from orch.node.watchers.disk import gc
-from orch.sdk.launch.downloads.outputs import describe
+from orch.sdk.jobs.stored_files import Wanted, take
 from tests.server.history.archive_state import MODEL, attention, collected, files, health, is_archived, outage, trim
 from tests.support.history import LONG, OUTPUT, batch, cli, maintain, world_of
 from tests.support.wait import wait_until
@@ -113,12 +113,11 @@ def test_a_runs_new_files_are_evicted_before_its_outputs(tmp_path):
         script = "echo 1 >score; head -c 2000000 /dev/urandom >forgotten"
         settings = {"working_dir": tmp_path / "project", "cluster": orch.Cluster(world.client), "memory": 128}
         job = orch.run_command("sh", "-c", script, outputs=["score"], **settings).wait("complete")
-        assert list(describe(world.client, ("default", job.id)).new_files) == ["forgotten"]
+        assert list(take(world.client, ("default", job.id), Wanted("new files"), None).tree.files()) == ["forgotten"]
         wait_until(lambda: (row := world.row(job.id)) and row.record and saved_allocs(row))
         world.collect(job.id)
         wait_until(lambda: (row := world.row(job.id)).is_checkpoint_evicted and not row.checkpoint_bytes)
-        stored = describe(world.client, ("default", job.id))
-        assert (list(stored.sizes()), stored.new_files) == (["score"], {})
+        assert list(take(world.client, ("default", job.id), Wanted(paths=["."]), None).tree.files()) == ["score"]
 
 
 @pytest.mark.extended

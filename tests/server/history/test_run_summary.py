@@ -112,7 +112,7 @@ def test_a_run_is_summarized_while_it_runs_after_it_failed_and_in_history(world,
     assert f"{COMMAND} @{commit[:8]}" in cli()
     job.download(tmp_path)
     assert output(world.client, job.id, "out/model") == (tmp_path / "out/model").read_bytes()
-    with pytest.raises(NotFound, match="no output file"):
+    with pytest.raises(NotFound, match="no stored file"):
         output(world.client, job.id, "train.py")
 
     world.collect(job.id)

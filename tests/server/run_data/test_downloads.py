@@ -11,7 +11,6 @@ from orch.cli.main import main
 from orch.core.run_data.chunks import CHUNK_BYTES, digest_of
 from orch.model.errors import DataLost, Unavailable
 from orch.model.work import OVERLOAD_HEADER, WorkClass
-from tests.support import run_blocks
 from tests.support.loop_bytes import LoopBytes
 from tests.support.overload import taken
 from tests.support.store_world import MIB, noise
@@ -24,7 +23,6 @@ CONTROL_BYTES = 32 << 10
 
 @pytest.fixture
 def single(single):
-    single.register(Orch=run_blocks.script())
     single.store({"model": MODEL})
     return single
 

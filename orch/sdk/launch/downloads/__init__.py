@@ -1,5 +1,6 @@
-"""Brings a run's outputs and checkpoint back to a local directory.
+"""Brings a stored tree (`core/run_data/stored_trees.py`) to a local directory.
 
-`outputs.py` chooses the generations, `staging.py` fetches the files, and `checkout.py` applies the run's writes and
-deletions. For named data, `versions.py` reads a version, and `mirror.py` makes a directory equal to that version.
+`download.py` has the one function that does so: `staging.py` fetches the files, and `checkout.py` puts them in place.
+The tree comes from `sdk/jobs/stored_files.py` for a job, and from `versions.py` for named data. `mirror.py` adds what
+an earlier download of another version has left.
 """

@@ -16,10 +16,12 @@ from msgspec.structs import replace
 
 from orch.common.run_data.transfer import Source
 from orch.core.run_data.manifest import Entry, Kind
+from orch.core.run_data.stored_trees import Tree
 from orch.core.run_data.tree import ancestors
+from orch.model.run_data.owners import VersionOwner
 from orch.sdk.launch import user_cache
-from orch.sdk.launch.downloads.checkout import Checkout, decoded, digest_of_entry
-from orch.sdk.launch.downloads.outputs import check_out
+from orch.sdk.launch.downloads.checkout import decoded, digest_of_entry
+from orch.sdk.launch.downloads.download import download
 from orch.sdk.launch.transfers import parents
 
 _KIND: Final = "data-downloads"
@@ -27,10 +29,15 @@ _REMEMBERED_SECONDS: Final = 2 * 365 * 24 * 3600
 
 
 def update_directory(
-    directory: Path, name: str, source: Source, entries: Mapping[str, Entry], warn: Callable[[str], None]
+    directory: Path,
+    namespace: str,
+    version: VersionOwner,
+    source: Source,
+    entries: Mapping[str, Entry],
+    warn: Callable[[str], None],
 ) -> list[str]:
-    """Write a version of the data `name`, and return the names of its files. Raises: OrchError."""
-    key = os.fsencode(f"{name} {os.path.realpath(directory)}")
+    """Write a version of the namespace's data, and return the names of its files. Raises: OrchError."""
+    key = os.fsencode(f"{namespace}/{version.name} {os.path.realpath(directory)}")
     remembered = msgspec.msgpack.decode(user_cache.load(_KIND, key) or b"\x80", type=dict[bytes, bytes])
     earlier = {decoded(path): digest for path, digest in remembered.items()}
     directories = {parent for path in entries for parent in parents(path)}
@@ -40,7 +47,7 @@ def update_directory(
         for path, digest in earlier.items()
         if not (path in directories or path in entries) or (digest and _is_directory(path, entries))
     }
-    names = check_out(Checkout(directory, name.rpartition("/")[2], is_mirror=True), source, written, removed, warn)
+    names = download(version, Tree(written, deleted=removed), source, directory, warn)
     digests = {entry.path: digest_of_entry(entry) for entry in entries.values()}
     digests |= dict.fromkeys(ancestors(digests), b"")
     user_cache.save(_KIND, key, msgspec.msgpack.encode(digests), unused_seconds=_REMEMBERED_SECONDS)

@@ -2,26 +2,51 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
 from itertools import chain
-from typing import final
+from typing import Final, final
 from urllib.parse import quote
 
 import msgspec
 
-from orch.common.run_data.transfer import read_content
+from orch.common.run_data.remote import Remote
+from orch.common.run_data.transfer import Source, read_content, read_files
 from orch.core.run_data import manifest as manifests
+from orch.core.run_data.data_trees import contest_warning
 from orch.core.run_data.manifest import Entry, Manifest
 from orch.core.run_data.manifest_pages import joined, read_pages
 from orch.core.run_data.reuse import PackedFiles
 from orch.core.run_data.sharing import is_intact
 from orch.model.errors import BadRequest, DataLost, Forbidden, NotFound, StorageError
+from orch.model.run_data.data_refs import DataRef
 from orch.model.run_data.owners import UploadOwner, key_of
 from orch.model.run_data.stored import DIGEST_BYTES, Content
 from orch.sdk.client.sync_client import Client
 from orch.sdk.launch.retries import patiently
 from orch.sdk.launch.transfers import OUTAGE_SECONDS, open_store
+
+log: Final = logging.getLogger("orch.sdk")
+
+
+@contextmanager
+def open_version(client: Client, pinned: DataRef) -> Iterator[tuple[Source, list[Manifest]]]:
+    """A source of the version's content, and the manifest of each rank. Raises: OrchError."""
+    if pinned.namespace:
+        shared = SharedVersion(client, str(pinned))
+        yield shared, [shared.manifest]
+        return
+    with open_chunks(client) as remote:
+        ranks = read_files(remote, own_manifests(client, str(pinned)))
+        if warning := contest_warning(str(pinned), ranks):
+            log.warning("%s", warning)
+        yield remote, ranks
+
+
+def open_chunks(client: Client) -> AbstractContextManager[Remote]:
+    """The chunks of the client's namespace. The store's requests name an owner, so this names an empty upload."""
+    return open_store(client, (client.namespace or "default", key_of(UploadOwner(upload_id=""))), OUTAGE_SECONDS)
 
 
 def own_manifests(client: Client, ref: str) -> list[Content]:
@@ -32,12 +57,7 @@ def own_manifests(client: Client, ref: str) -> list[Content]:
 
 def packed_files(client: Client, name: str) -> PackedFiles:
     """The small files of a name's newest version; none if the caller cannot read a version. Raises: OrchError."""
-    with (
-        suppress(NotFound, Forbidden, BadRequest, DataLost),
-        open_store(
-            client, (client.namespace or "default", key_of(UploadOwner(upload_id=""))), OUTAGE_SECONDS
-        ) as remote,
-    ):
+    with suppress(NotFound, Forbidden, BadRequest, DataLost), open_chunks(client) as remote:
         encoded = (read_content(remote, content) for content in own_manifests(client, name))
         pages = chain.from_iterable(map(read_pages, encoded))
         return PackedFiles(entry for page in pages for entry in page.stored_entries)

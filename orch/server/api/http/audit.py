@@ -40,7 +40,8 @@ KINDS: Final[Mapping[str, str]] = {
     **dict.fromkeys(
         ("GET /v1/var/{path:.*}", "GET /v1/acl/token/{accessor_id}", "GET /v1/operator/snapshot",
          f"GET {ALLOC}/snapshot", "GET /v1/client/fs/{verb}/{alloc_id}", "GET /v1/blob/{name}", "GET /v1/calls",
-         "GET /v1/ui/gang-log", "GET /v1/run-data/describe", "GET /v1/run-data/blob/{name}", "GET /v1/run-data/access"),
+         "GET /v1/ui/gang-log", "GET /v1/run-data/describe", "GET /v1/run-data/blob/{name}", "GET /v1/run-data/access",
+         "GET /v1/tree/file", "GET /v1/runs/output"),
         SECRET_READ,
     ),
     **dict.fromkeys(

@@ -1,34 +1,27 @@
-"""What the CLI and the web UI show of runs. Of these routes, only `/v1/runs/output` is part of the stable API."""
+"""What the CLI and the web UI show of runs. These routes are not part of the stable API."""
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Any
 
 import msgspec
-from aiohttp import web
 
 from orch.common.protocols import to_server
 from orch.common.protocols.messages import CallRequest
 from orch.core.state.rows.steps import Steps, batches
 from orch.core.state.snapshot import Snapshot
 from orch.model.jobs.job import DEAD
-from orch.model.runs.kinds import array_outputs, has_upload
+from orch.model.runs.kinds import has_upload
 from orch.model.work import WorkClass
-from orch.server.api.http.downloads import download_turn, send_blocks
-from orch.server.api.http.permissions import READ_JOB, spaces
+from orch.server.api.http.permissions import READ_JOB
 from orch.server.api.http.query import Query
-from orch.server.api.http.routes import Found, call, raw, read
+from orch.server.api.http.routes import Found, call, read
 from orch.server.api.routes.blobs import job_of
-from orch.server.api.routes.client import NO_SCRIPTS
 from orch.server.api.runs.causes import cause_of
-from orch.server.api.runs.files import find_output
-from orch.server.api.runs.item_files import file_blocks, find_item_file
 from orch.server.api.runs.labels import label_of
 from orch.server.api.runs.listing import list_jobs
 from orch.server.api.runs.summary import find_run, summarize
 from orch.server.server import Server
-
-DOWNLOAD: Final = {"Content-Type": "application/octet-stream", "Content-Disposition": "attachment", **NO_SCRIPTS}
 
 
 @read("/v1/runs/labels", needs=READ_JOB)
@@ -72,17 +65,3 @@ async def run_counts(server: Server, query: Query) -> Any:
 async def run_summary(server: Server, query: Query) -> Any:
     """The `RunSummary` of the `job`, also from history."""
     return msgspec.to_builtins(await summarize(server, query, await find_run(server, job_of(query))))
-
-
-@raw("GET", "/v1/runs/output", needs=spaces("read-logs", "read-fs"))
-async def run_output(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
-    """The content of the output file that the summary of the `job` lists under this `name`, and `item` in an array."""
-    run = await find_run(server, job_of(query))
-    if array_outputs(run.job):
-        file = await find_item_file(server, run.job, query.text("item"), query.text("name"))
-        async with download_turn(file.size):
-            return await send_blocks(request, DOWNLOAD, file_blocks(server, run.job, file), file.size)
-    space, entry = await find_output(server, run.owner, query.text("name"))
-    blocks = server.run_data.contents.blocks(space, entry.chunks, entry.offset, entry.offset + entry.size)
-    async with download_turn(entry.size):
-        return await send_blocks(request, DOWNLOAD, blocks, entry.size)

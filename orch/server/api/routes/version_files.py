@@ -42,7 +42,7 @@ _JSON: Final = {"Content-Type": "application/json"}
 @raw("GET", "/v1/run-data/version/{ref:.*}", needs=READ)
 async def version_manifests(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
     """The manifests of a version, by rank. Another team gets the pages of a listing, each on a line of its own."""
-    version, records = await find_records(server, query)
+    version, records = await find_records(server, query, query.path["ref"])
     if version.namespace == query.namespace:
         return web.Response(body=msgspec.json.encode([record.content for record in records]), headers=_JSON)
     lines = _listing_lines(stored_pages(server, version, records), Listing())
@@ -58,7 +58,7 @@ async def version_manifests(server: Server, query: Query, request: web.Request) 
 @raw("GET", "/v1/run-data/shared/{ref:.*}", needs=READ)
 async def shared_block(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
     """The content of a block of the listing that another team gets."""
-    version, records = await find_records(server, query)
+    version, records = await find_records(server, query, query.path["ref"])
     pages = stored_pages(server, version, records)
     blocks = await server.api_state.of(_RecentBlocks).of(version, pages)
     try:
@@ -70,10 +70,10 @@ async def shared_block(server: Server, query: Query, request: web.Request) -> we
         return await send_bytes(request, await on_thread(lambda: block.cut_from(content)))
 
 
-async def find_records(server: Server, query: Query) -> tuple[DataVersion, Sequence[DataRecord]]:
-    """The request's version and its manifests. Each request checks that the name is shared. Raises: NotFound."""
+async def find_records(server: Server, query: Query, ref: str) -> tuple[DataVersion, Sequence[DataRecord]]:
+    """A version and its manifests. Each request checks that the name is shared. Raises: NotFound."""
     state = await newest_state(server)
-    version = named_data.find_version(state, query.namespace, DataRef.parse(query.path["ref"]))
+    version = named_data.find_version(state, query.namespace, DataRef.parse(ref))
     if not (records := named_data.records_of(state, version)):
         raise NotFound(f"{version.label} was deleted")
     return version, records

@@ -16,6 +16,7 @@ from orch.model.runs.calls import OutcomePage
 from orch.model.runs.kinds import array_outputs, has_calls, has_items, has_result, is_array
 from orch.model.runs.summary import Calls, Checkpoint, Outputs, RunSummary, Times
 from orch.server.api.http.history import last_state
+from orch.server.api.http.permissions import may_read_upload
 from orch.server.api.http.query import Query
 from orch.server.api.runs import failures, files, item_files, nodes
 from orch.server.api.runs.labels import label_of, may_read_command
@@ -40,6 +41,14 @@ class Run(NamedTuple):
 
 async def find_run(server: Server, key: JobKey) -> Run:
     """Raises: NotFound."""
+    run = await find_job(server, key)
+    if not has_result(run.job):
+        raise NotFound("the job is no run of a script, a command or a function")
+    return run
+
+
+async def find_job(server: Server, key: JobKey) -> Run:
+    """Any job, also from history. Raises: NotFound."""
     await server.run_data.catch_up()
     state: Callable[[], Snapshot] = server.state
     record = None
@@ -49,8 +58,6 @@ async def find_run(server: Server, key: JobKey) -> Run:
     job = state().job(*key)
     if job is None:
         raise NotFound("job not found")
-    if not has_result(job):
-        raise NotFound("the job is no run of a script, a command or a function")
     return Run(job, state, record)
 
 
@@ -63,10 +70,10 @@ async def calls_of(server: Server, run: Run) -> Calls | None:
     return await failures.current_calls(server, run.job)
 
 
-async def _files(server: Server, run: Run) -> tuple[Checkpoint | None, Outputs | None]:
+async def _files(server: Server, query: Query, run: Run) -> tuple[Checkpoint | None, Outputs | None]:
     if array_outputs(run.job):
         return None, await item_files.item_outputs(server, run.job)
-    return await files.stored_files(server, run.owner)
+    return await files.stored_files(server, run.owner, sees_upload=may_read_upload(query))
 
 
 def _times(state: Snapshot, job: Job, now: int) -> Times | None:
@@ -105,7 +112,7 @@ async def summarize[T](server: Server, query: Query, run: Run) -> RunSummary:
     resources, log, stored, calls = await asyncio.gather(
         usage,
         part("the log", nodes.log_end(server, run.state, job)),
-        part("the stored files", _files(server, run)),
+        part("the stored files", _files(server, query, run)),
         part("the items" if is_array(job) else "the calls", calls_of(server, run)),
     )
     checkpoint, outputs = stored or (None, None)

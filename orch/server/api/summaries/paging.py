@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from types import MappingProxyType
-from typing import Any, Final, TypedDict
+from typing import Any, Final, NamedTuple, TypedDict
 
 from orch.model.errors import BadRequest
 from orch.server.api.http.query import Query
@@ -35,6 +35,33 @@ def page_number(query: Query) -> int:
     if not (number.isascii() and number.isdecimal() and len(number) < 10):
         raise BadRequest(f"page must be a positive number, not {number[:20]!r}")
     return max(int(number), 1)
+
+
+class StreamedPage[T](NamedTuple):
+    """The rows on the page `number`, from 1, of a list with `total` rows."""
+
+    rows: list[T]
+    number: int
+    total: int
+
+
+def streamed_page[T](rows: Iterable[T], number: int, size: int, total: int | None) -> StreamedPage[T]:
+    """A page of a list that is too long for memory; the last page if `number` is past the end.
+
+    If the `total` is known, the rows after the page are not read.
+    """
+    page: list[T] = []
+    reached = 1
+    count = 0
+    for row in rows:
+        count += 1
+        if len(page) < size:
+            page.append(row)
+        elif reached < number:
+            page, reached = [row], reached + 1
+        elif total is not None:
+            return StreamedPage(page, reached, total)
+    return StreamedPage(page, reached, count)
 
 
 def page_of[T](

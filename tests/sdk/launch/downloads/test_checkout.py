@@ -15,6 +15,7 @@ from orch.common.run_data.transfer import Sender
 from orch.core.run_data.chunks import CHUNK_BYTES, digest_of
 from orch.core.run_data.manifest import Entry, Kind
 from orch.model.errors import DataLost, OrchError
+from orch.model.run_data.owners import VersionOwner
 from orch.sdk.launch.downloads.checkout import Checkout, why_unwritable
 from orch.sdk.launch.downloads.mirror import update_directory
 from orch.sdk.launch.transfers import MAX_NAMED
@@ -346,7 +347,9 @@ def mirror(tmp_path_factory, monkeypatch):
 
     def mirror(directory, files):
         store = Chunks()
-        update_directory(directory, "team/corpus", store, entries_of(store, files), print)
+        update_directory(
+            directory, "team", VersionOwner(name="corpus", number=1), store, entries_of(store, files), print
+        )
 
     return mirror
 

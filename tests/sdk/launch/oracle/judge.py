@@ -134,7 +134,9 @@ def _files(case, before, local, remote):
         elif expected == ABSENT:
             is_named = _says(remote, "(?i)deleted", _path_pattern(path))
         else:  # a new file may stay on the node, but the advised download must bring an edit
-            is_named = path not in before and _says(remote, "New files ", _path_pattern(path))
+            is_named = path not in before and _says(
+                remote, "(New files|The run wrote|only on the node:) ", _path_pattern(path)
+            )
         if not (is_untouched and is_named):
             yield Fault(f"{'output' if _is_below(path, outputs) else 'edit'} {path}", expected, actual)
     for path, value in before.items():

@@ -183,7 +183,7 @@ class Trial:
         job = re.search(r"(?:Queued|Running) as job ([\w-]+)", done["stderr"])
         if job and isinstance(result.code, str):
             self.orch(["orch", "job", "stop", "-detach", job[1]])
-        advised = re.findall("`(orch (?:job )?outputs [^`]+)`", done["stderr"])
+        advised = re.findall("(?:`|To download the files: )(orch (?:job )?outputs [^`\n]+)", done["stderr"])
         for advice in dict.fromkeys(advised) if len(self.case.items) == 1 else ():  # the edits of items may conflict
             result.messages += self.orch(shlex.split(advice))["stderr"].splitlines()
             result.tree = probe.tree(self.project)

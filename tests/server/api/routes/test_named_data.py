@@ -52,9 +52,11 @@ def test_another_team_learns_only_of_the_shared_name_and_nothing_of_its_origin(w
     assert world.data.show("clean").shared_with == ("other",)
     assert NamedData(lambda: world.other).show("default/clean").shared_with == ()
     assert world.other.get("/v1/data/deletion/default/clean").data == []
-    for path in ("data/name", "data/lineage", "data/deletion", "ui/data-files", "run-data/version"):
+    for path in ("data/name", "data/lineage", "data/deletion", "run-data/version"):
         with pytest.raises(NotFound):
             world.other.get(f"/v1/{path}/default/raw@1")
+    with pytest.raises(NotFound):
+        world.other.get("/v1/tree", data="default/raw@1")
 
 
 def test_sharing_needs_the_permission_to_read(world):
@@ -78,11 +80,9 @@ def test_a_tag_and_a_note_belong_to_one_version(world):
     assert [tags for _, tags, _, _ in versions()] == [(), ()]
 
 
-def test_the_pages_of_a_versions_files(world, monkeypatch):
-    monkeypatch.setattr("orch.server.api.routes.ui_data_files.PAGE_SIZE", 2)
-
+def test_the_pages_of_a_versions_files(world):
     def page(ref, number):
-        found = world.client.get(f"/v1/ui/data-files/{ref}", page=number).data
+        found = world.client.get("/v1/tree", data=ref, page=number, per_page=2).data
         return [row["Size"] for row in found["Items"]], found["Page"], found["Pages"], found["Total"]
 
     assert page("final", 1) == ([len("clean"), len("final")], 1, 2, 3)
@@ -98,3 +98,13 @@ def test_a_job_is_listed_with_its_pinned_inputs_and_as_their_user(world):
     assert NamedData(lambda: world.other).show("default/clean").versions[0].users == ("eval",)
     with pytest.raises(NotFound):
         world.other.get("/v1/data/inputs", job="train")
+
+
+def test_a_token_that_reads_only_logs_gets_no_tree_that_may_hold_uploaded_files(world):
+    reader = world.client_with("logs", 'namespace "default" { capabilities = ["read-logs"] }')
+    world.submit(batch("plain", "true"))
+    assert reader.get("/v1/tree", job="plain").data["Items"] == []
+    for route in ("/v1/tree", "/v1/tree/file"):
+        for tree in ({"data": "raw@1"}, {"job": "plain", "role": "upload"}, {"job": "plain", "role": "changes"}):
+            with pytest.raises(Forbidden):
+                reader.get(route, **tree)

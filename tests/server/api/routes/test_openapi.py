@@ -110,7 +110,7 @@ UNDOCUMENTED: Mapping[str, str] = {
     "preview_restore": "it is for the restore commands",
     "unsupported": "it answers for what is not there",
     "alloc_exec port_forward": "OpenAPI has no words for websockets",
-    "ui ui_data ui_data_files ui_gang_log ui_live": "it is for browsers",
+    "ui ui_data ui_gang_log ui_live": "it is for browsers",
     "runs": "it is for `job status` and the web UI, and is not stable",
     "openapi": "it is the document itself",
     "pause schedule_state put_license license_file utilization": "it is always refused",

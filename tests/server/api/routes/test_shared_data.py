@@ -1,5 +1,6 @@
 """Who may share named data, what another team learns of it, and lineages with gaps."""
 
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
@@ -64,7 +65,7 @@ async def test_the_list_of_a_job_has_only_the_versions_of_that_job(server, model
 
 async def test_the_end_of_sharing_hides_the_files_at_once(server, model):
     def find():
-        return call(version_files.find_records, server, path={"ref": "default/model@1"}, namespace="other")
+        return call(partial(version_files.find_records, ref="default/model@1"), server, namespace="other")
 
     assert (await find())[0].number == 1
     await call(named_data.unshare_data, server, path={"ref": "model"}, reader="other")

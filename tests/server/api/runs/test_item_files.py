@@ -8,10 +8,10 @@ import pytest
 
 from orch.core.run_data import manifest as manifests
 from orch.formats.run_data.item_listings import ItemFile
-from orch.model.errors import BadRequest, DataLost, NotFound
+from orch.model.errors import BadRequest, DataLost
 from orch.model.runs.calls import VALUES_PREFIX, Outcome, OutcomePage
 from orch.model.runs.item_records import INLINE
-from orch.server.api.runs import item_files
+from orch.server.api.runs import files, item_files
 from tests.server.lone_server import enter_request, register
 from tests.server.lone_server import server as server
 from tests.support import run_blocks
@@ -33,14 +33,15 @@ async def find(server, monkeypatch):
     job = await register(server, "array", Orch=run_blocks.array(7, Outputs=["out"]))
     await server.run_data.contents.write(("default", "array", job.create_index), BLOBS, inline_bytes=0)
 
-    async def read(place, name="out/score"):
+    async def read(place):
         enter_request(server)
         page = OutcomePage(
             outcomes=(Outcome(head=f"item 7 0 3 0 {VALUES_PREFIX}data.0 {len(LISTING)} {place}".encode()),)
         )
         monkeypatch.setattr(server.call_logs, "ask", lambda *_: asyncio.sleep(0, page))
-        file = await item_files.find_item_file(server, job, "7", name)
-        content = b"".join([block async for block in item_files.file_blocks(server, job, file)])
+        tree = await item_files.tree_of_items(server, job, 7)
+        (file,) = (file for file in tree.files if file.name == "out/score")
+        content = b"".join([block async for block in tree.blocks(server, file)])
         return content, await item_files.item_outputs(server, job)
 
     return read
@@ -51,8 +52,6 @@ async def test_a_listing(find, place):
     content, outputs = await find(place)
     assert (content, outputs.file_count, outputs.size) == (b"0.9", 2, 3)
     assert [(file.name, file.is_link) for file in outputs.files] == [("out/link", True), ("out/score", False)]
-    with pytest.raises(NotFound):
-        await find(place, "out/link")
 
 
 async def test_a_task_cannot_point_the_summary_at_other_data(find):
@@ -62,7 +61,7 @@ async def test_a_task_cannot_point_the_summary_at_other_data(find):
 
 
 async def test_a_server_reads_no_huge_listing_or_manifest(find, monkeypatch):
-    monkeypatch.setattr(item_files, "MAX_MANIFEST_BYTES", 1)
+    monkeypatch.setattr(files, "MAX_MANIFEST_BYTES", 1)
     for place in (f"{VALUES_PREFIX}data.6", f"@{VALUES_PREFIX}forged.0"):
         with pytest.raises(BadRequest, match="too many files"):
             await find(place)

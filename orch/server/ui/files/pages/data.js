@@ -67,12 +67,12 @@ function Lineage({ version, reader }) {
 }
 
 function Files({ version, reader }) {
-  const params = { namespace: reader, page: param("page") };
-  const files = useApi(`ui/data-files/${encode(version.Ref)}`, params, { once: true, keep: true });
+  const params = { namespace: reader, data: version.Ref, page: param("page") };
+  const files = useApi("tree", params, { once: true, keep: true });
   return html`<h2>Files of ${version.Ref}</h2>
     <${Load} from=${files}>${(page) => html`
-      <${Table} label="Files" rows=${page.Items} rowKey=${(row) => row.Path} columns=${{
-        Path: (row) => row.Path,
+      <${Table} label="Files" rows=${page.Items} rowKey=${(row) => row.Name} columns=${{
+        Path: (row) => row.Name,
         Size: (row) => (row.IsLink ? "link" : bytes(row.Size)),
       }} />
       <${Pager} page=${page} />`}

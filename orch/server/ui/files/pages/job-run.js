@@ -138,7 +138,7 @@ function DownloadButton({ job, file }) {
   const save = () => {
     setLoading(true);
     const params = { job: job.ID, namespace: job.Namespace, name: file.Name, item: String(file.Item ?? "") };
-    send("GET", apiUrl("runs/output", params))
+    send("GET", apiUrl("tree/file", params))
       .then((response) => download(response, file.Name.split("/").at(-1)))
       .catch((error) => notify(`Cannot download ${file.Name}: ${error.message}`))
       .finally(() => setLoading(false));

@@ -5,12 +5,11 @@ import os
 
 import pytest
 
+from orch.common.run_data.remote import Remote
 from orch.core.run_data.chunks import digest_of
-from orch.core.run_data.manifest import Entry, Kind, Manifest
+from orch.core.run_data.manifest import PACKED_BYTES, Entry, Kind
 from orch.model.errors import NotFound, Timeout
-from orch.model.run_data.stored import DataRecord
-from orch.sdk.launch.downloads import outputs
-from orch.sdk.launch.downloads.outputs import Stored
+from orch.sdk.jobs.stored_files import Wanted, files_note, take
 from tests.sdk.spaces import in_code, texts_below
 from tests.support.cases import cases
 from tests.support.projects import write
@@ -29,14 +28,14 @@ MIXED = {
 def download(space, directory, **settings):
     """The files and the warnings."""
     warnings = []
-    outputs.download(space.client, space.key, directory, warn=warnings.append, **settings)
+    take(space.client, space.key, Wanted(**settings), directory, warnings.append)
     return texts_below(directory), warnings
 
 
-def stored(**fields):
-    generation = (DataRecord(name="part", job_id="run"),)
-    manifest = Manifest(outputs=in_code("out"), **fields)
-    return Stored([generation], [manifest])
+def warnings_of(space):
+    warnings = []
+    take(space.client, space.key, Wanted(), None, warnings.append)
+    return warnings
 
 
 @cases(
@@ -131,7 +130,7 @@ def test_an_exit_that_changed_nothing_does_not_clear_a_suspicion(space):
     space.register()
     suspect = space.store({"out/a": "a"}, part={"origin": "failure", "suspicion": "the task failed"})
     space.store({"out/a": "a"}, part={"origin": "exit", "repeats": suspect})
-    assert outputs.describe(space.client, space.key).warning == "the task failed"
+    assert warnings_of(space) == ["Warning: these files may be incomplete, because the task failed"]
 
 
 @cases(
@@ -148,40 +147,79 @@ def test_files_count_only_while_the_job_does_the_same_work(space, tmp_path, befo
     space.register(task={"Orch": before})
     space.store({"out/a": "abc"}, unchanged={"out/b": "de"})
     space.register(task={"Orch": before | after}, Priority=60)
-    assert outputs.describe(space.client, space.key).sizes() == ({"out/a": 3, "out/b": 2} if is_taken else {})
+    assert sorted(take(space.client, space.key, Wanted(), None).tree.files()) == (
+        ["out/a", "out/b"] if is_taken else []
+    )
 
 
 @cases(
     "fields, lines",
     only_outputs=({"entries": (OUTPUT,)}, []),
-    an_edit=({"edited": (EDIT,)}, ["`orch outputs run` downloads: book.ipynb"]),
-    a_new_file=({"edited": (NEW,)}, ["stored, although no -output names them: plot.png", "orch outputs run"]),
-    large_files=({"left": in_code("big"), "left_count": 3}, ["names them: big and 2 more", "orch outputs run"]),
-    lost_changes=({"unstored": in_code("gone"), "unstored_count": 2}, ["names them: gone and 1 more"]),
+    an_edit=({"edited": (EDIT,)}, ["`orch outputs -edits run` downloads: book.ipynb"]),
+    a_new_file=({"edited": (NEW,)}, ["stored, although no -output names them: plot.png", "orch outputs -new run"]),
+    no_declared_outputs=({"edited": (NEW, EDIT), "outputs": ()}, ["wrote book.ipynb, plot.png", "orch outputs run"]),
+    large_files=({"left": in_code("big"), "left_count": 3}, ["only on the node: big and 2 more"]),
+    lost_changes=({"unstored": in_code("gone"), "unstored_count": 2}, ["only on the node: gone and 1 more"]),
     hidden_edits=({"hidden_edits": 4}, ["4 other file(s), which only a token with read-fs may download"]),
 )
-def test_the_note_names_what_the_run_changed_outside_its_outputs(fields, lines):
-    note = stored(**fields).left_note.splitlines()
+def test_the_note_names_what_the_run_changed_outside_its_outputs(space, fields, lines):
+    space.register()
+    space.store(**fields)
+    note = files_note(space.client, space.key).splitlines()
     assert all(line.endswith(end) for line, end in zip(note, lines, strict=True)), note
 
 
+def test_the_note_after_a_download_of_edits_still_names_the_lost_changes(space):
+    space.register()
+    space.store(edited=(EDIT,), unstored=in_code("gone"), unstored_count=1)
+    note = take(space.client, space.key, Wanted("edits"), None).note
+    assert note.endswith("only on the node: gone") and "book.ipynb" not in note
+
+
+def test_all_files_of_a_run_without_outputs_are_its_outputs(space, tmp_path, caplog):
+    job = space.register()
+    space.store(edits={"book": "edit"}, new={"plot": "new"}, outputs=())
+    job.download(tmp_path, wait=False)
+    assert texts_below(tmp_path) == {"book": "edit", "plot": "new"} and not caplog.text
+
+
 @cases(
-    "fields, is_short",
-    only_edits=({"edited": (EDIT,)}, True),
-    only_new_files=({"edited": (NEW,)}, True),
-    edits_and_new_files=({"edited": (EDIT, NEW)}, False),
-    edits_and_large_files=({"edited": (EDIT,), "left": in_code("big"), "left_count": 1}, False),
-    an_output=({"edited": (EDIT,), "entries": (OUTPUT,)}, False),
-    a_deleted_output=({"edited": (EDIT,), "removed": (OUTPUT,)}, False),
-    an_unchanged_output=({"edited": (EDIT,), "unchanged": (OUTPUT,)}, False),
+    "paths, settings, names",
+    an_output=(["out/a"], {}, ["out/a"]),
+    a_directory_with_an_unchanged_upload=(["./out/"], {}, ["out/a", "out/c"]),
+    files_of_any_role=(["ckpt/b", "plot.png", "book.ipynb"], {}, ["book.ipynb", "ckpt/b", "plot.png"]),
+    only_the_checkpoint=(["."], {"checkpoint": True}, ["ckpt/b", "ckpt/d"]),
 )
-def test_the_short_command_is_named_only_if_it_downloads_the_same_files(fields, is_short):
-    assert ("orch outputs run" in stored(**fields).left_note) == is_short
+def test_paths_choose_files(space, tmp_path, paths, settings, names):
+    job = space.register()
+    space.store(**MIXED)
+    assert sorted(job.download(tmp_path, paths=paths, wait=False, **settings)) == [tmp_path / name for name in names]
+    assert sorted(texts_below(tmp_path)) == names
 
 
-def test_the_note_after_a_download_of_edits_still_names_the_lost_changes():
-    note = stored(edited=(EDIT,), unstored=in_code("gone"), unstored_count=1).unstored_note
-    assert note.endswith("names them: gone") and "book.ipynb" not in note
+def test_only_the_chunks_of_the_chosen_files_are_fetched(space, tmp_path, monkeypatch):
+    job = space.register()
+    space.store({f"out/{letter}": letter * PACKED_BYTES for letter in "abc"})
+    fetched, get = [], Remote.get
+    monkeypatch.setattr(Remote, "get", lambda remote, digest: fetched.append(digest) or get(remote, digest))
+    job.download(tmp_path, paths=["out/b"], wait=False)
+    assert fetched == [digest_of(b"b" * PACKED_BYTES)]
+
+
+@cases(
+    "paths, settings, error, message",
+    a_misspelling=(["out/a", "plot.pgn"], {}, NotFound, "nothing at plot.pgn: the nearest name is plot.png"),
+    nothing_near=(["zzz"], {}, NotFound, r"nothing at zzz: `orch job outputs -list run \.` lists"),
+    another_role=(["out/a"], {"checkpoint": True}, NotFound, "nothing at out/a in its checkpoint"),
+    only_on_the_node=(["big"], {}, NotFound, "only on its node"),
+    no_list=("out/a", {}, TypeError, r"a list, such as \['out/a'\]"),
+)
+def test_a_missing_path_is_an_error_before_any_file_is_written(space, tmp_path, paths, settings, error, message):
+    job = space.register()
+    space.store(**MIXED, left=in_code("big"), left_count=1)
+    with pytest.raises(error, match=message):
+        job.download(tmp_path, paths=paths, wait=False, **settings)
+    assert not texts_below(tmp_path)
 
 
 @pytest.mark.parametrize("suspect", [0, 1])
@@ -190,7 +228,7 @@ def test_the_suspicion_of_any_task_is_reported(space, suspect):
     for number in (0, 1):
         suspicion = {"origin": "failure", "suspicion": "the task failed"} if number == suspect else {}
         space.store({f"out/{number}": "a"}, part={"slot": str(number) * 8, **suspicion})
-    assert outputs.describe(space.client, space.key).warning == "the task failed"
+    assert warnings_of(space) == ["Warning: these files may be incomplete, because the task failed"]
 
 
 async def test_an_async_download_has_its_timeout(space, tmp_path):
