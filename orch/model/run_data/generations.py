@@ -17,6 +17,8 @@ B, as it would on the user's own machine. That attempt writes a log line and fai
 Now the order of preference is A, C, B. Without the log line, C would repeat B, and the order would be A, B. A stays at
 any limit, as the last good generation.
 
+Suspicions are guesses, so they only order the restores. `KEEP` says what stays.
+
 A sequence of generations is of one slot, and newest first. docs/reference/generations.md has the rules for users.
 """
 
@@ -25,7 +27,8 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from enum import IntEnum
-from typing import Final
+from itertools import islice
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -35,29 +38,39 @@ from orch.model.run_data.stored import Generation, Origin, Part, is_restorable
 from orch.model.values import HOUR, MINUTE
 from orch.task.pasting import shell_command
 
-KEPT_AGES: Final = (10 * MINUTE, HOUR, 24 * HOUR)
-"""The oldest good generation within each of these times before the newest good generation stays."""
-FIRST_FAILURE_AGE: Final = 24 * HOUR
-"""The oldest failure within this time before the newest generation stays."""
-KEPT_STARTS: Final = 2
-"""The last good generation of so many earlier starts stays, and so do the files with which those starts failed."""
-KEPT_WORKS: Final = 2
-"""So many earlier versions of the task (`Part.work`) keep the generations that they would need after a revert."""
-
 
 class Room(IntEnum):
     """How much space there is for old generations. A commit uses the most room that its namespace's limit allows."""
 
     LEAST = 0
-    """Only the generations of `_needed` stay, because the run's next generation would not fit otherwise."""
+    """The run's next generation would not fit otherwise."""
     SOME = 1
-    """Those of `fallbacks` stay too. The namespace or the store is short of space."""
+    """The namespace or the store is short of space."""
     PLENTY = 2
-    """Those of `past` and `_first_failure`, and those of earlier versions of the task, stay too."""
 
 
-Extras = Sequence[tuple[Room, Callable[[Sequence[Generation]], list[Generation]]]]
-"""Selections of generations that stay besides the needed generations, each with the room that it takes."""
+class Keep(NamedTuple):
+    """How many generations of each kind stay, besides those of `needed`. Each rule only adds generations."""
+
+    last: int = 0
+    """Good generations; those with all of their files come first."""
+    declared: int = 0
+    ages: tuple[int, ...] = ()
+    """The oldest good generation within each of these times before the newest good generation."""
+    failures: int = 0
+    """Starts that have failed since the last declared save. A start keeps its last and its last good generation."""
+    stops: int = 0
+    """The same for the starts that were stopped or lost."""
+    versions: int = 0
+    """Earlier versions of the task, which keep what they would need after a revert."""
+
+
+KEEP: Final = {
+    Room.LEAST: Keep(),
+    Room.SOME: Keep(last=2, declared=1, failures=2, stops=1),
+    # A run's retries bound its failures, but a service may restart for ever.
+    Room.PLENTY: Keep(last=3, declared=1, ages=(10 * MINUTE, HOUR, 24 * HOUR), failures=100, stops=3, versions=2),
+}
 
 
 class StoredGeneration(Record):
@@ -324,115 +337,98 @@ def listed(
 def with_same_files(generation: Generation, generations: Sequence[Generation]) -> Generation:
     """The generation that this generation repeats, or else itself. Its parts say how far the files can be trusted."""
     repeated = repeated_id(generation, generations)
+    if not repeated:
+        return generation
     return next((other for other in generations if generation_id(other) == repeated), generation)
 
 
-def kept(generations: Sequence[Generation], room: Room, extras: Extras | None = None) -> list[Generation]:
+def kept(generations: Sequence[Generation], room: Room) -> list[Generation]:
     """The generations that stay when there is this much room. More room only adds generations.
 
-    `extras` takes the place of `EXTRAS`. The state machine calls this function as a rule (`Snapshot.rule`).
+    The state machine calls this function as a rule (`Snapshot.rule`).
     """
     if not generations:
         return []
-    # Each version of the task that does other work has generations of its own.
-    by_work: dict[str, list[Generation]] = {}
-    for generation in generations:
-        work = parts_of(generation)[0].work
-        by_work.setdefault(work, []).append(generation)
-    present_work, *earlier_works = by_work.values()
-
-    staying = _needed(present_work)
-    for least_room, select in extras or EXTRAS:
-        if room >= least_room:
-            staying += select(present_work)
-    if room >= Room.PLENTY:
-        for earlier_work in earlier_works[:KEPT_WORKS]:
-            staying += _needed(earlier_work)
+    keep = KEEP[room]
+    present_version, *earlier_versions = by_work(generations)
+    good = good_generations(present_version)
+    complete_first = sorted(good, key=lambda generation: bool(warning_of(generation)))
+    declared = [generation for generation in good if origin_of(generation) == "declared"]
+    staying = [
+        *needed(present_version),
+        *complete_first[: keep.last],
+        *declared[: keep.declared],
+        *by_age(good, keep.ages),
+        *_ends_of_starts(present_version, keep),
+    ]
+    for version in earlier_versions[: keep.versions]:
+        staying += needed(version)
     staying_ids = set(map(generation_id, staying))
     return [generation for generation in generations if generation_id(generation) in staying_ids]
 
 
-def _good(generations: Sequence[Generation]) -> list[Generation]:
+def lasting(generations: Sequence[Generation]) -> list[Generation]:
+    """The generations that outlast their job's garbage collection. This function is a rule too."""
+    return list(generations)
+
+
+def by_work(generations: Sequence[Generation]) -> list[list[Generation]]:
+    """The generations of each version of the task that does other work, from the present version back."""
+    versions: dict[str, list[Generation]] = {}
+    for generation in generations:
+        versions.setdefault(parts_of(generation)[0].work, []).append(generation)
+    return list(versions.values())
+
+
+def good_generations(generations: Sequence[Generation]) -> list[Generation]:
+    """Without those that only repeat another generation."""
     return [generation for generation in distinct(generations) if is_good(generation)]
 
 
-def _failures(generations: Sequence[Generation]) -> list[Generation]:
-    return [generation for generation in distinct(generations) if origin_of(generation) == "failure"]
-
-
-def _needed(generations: Sequence[Generation]) -> list[Generation]:
+def needed(generations: Sequence[Generation]) -> list[Generation]:
     """What stays at any limit: the newest generation with its files, the default, and the last good generation."""
     newest = generations[0]
     default = by_preference(generations)[0]
-    return [newest, with_same_files(newest, generations), default, *_good(generations)[:1]]
+    return [newest, with_same_files(newest, generations), default, *good_generations(generations)[:1]]
 
 
-def fallbacks(generations: Sequence[Generation]) -> list[Generation]:
-    """What a user can go back to if the last good generation only looks good."""
-    good = _good(generations)
-    if not good:
-        # A gang may fail twice before its ranks take a generation together. The second start has continued from the
-        # files of the first failure, so those files are a whole save, and must outlast the second failure.
-        # A generation of a running task is no candidate here: that generation would be good if it had a new save.
-        with_new_save = [generation for generation in _failures(generations) if not has_failed_again(generation)]
-        return with_new_save[:2]
-    declared = [generation for generation in good if origin_of(generation) == "declared"]
-    with_all_files = [generation for generation in good if not warning_of(generation)]
-    before_present_start = _last_of_starts(good, generations)
-    last_two = good[:2]
-    newest_of_each_kind = [*declared[:1], *with_all_files[:1], *before_present_start[:1]]
-    return last_two + newest_of_each_kind
-
-
-def past(generations: Sequence[Generation]) -> list[Generation]:
-    """What stays only while there is plenty of room: the last failure, earlier starts, and a few by their age."""
-    good = _good(generations)
-    failures = _failures(generations)
-    staying = failures[:1]
-    for last_good in _last_of_starts(good, generations)[:KEPT_STARTS]:
-        staying.append(last_good)
-        # A gang's generation can look good and have shards of different steps. The ranks' last files may then be the
-        # only whole save, and the attempts that cannot load that generation must not displace those files.
-        staying += [failure for failure in failures if _start_of(failure) == _start_of(last_good)]
-    return staying + _by_age(good)
-
-
-def _first_failure(generations: Sequence[Generation]) -> list[Generation]:
-    """The oldest failure of the last day, which may have the only whole save.
-
-    The other rules guess which starts have saved. A retry that cannot load its checkpoint, but writes its settings
-    there, misleads those rules. No number of retries displaces the oldest failure.
-    """
-    newest_time = time_of(generations[0])
-    recent = [failure for failure in _failures(generations) if newest_time - time_of(failure) <= FIRST_FAILURE_AGE]
-    return recent[-1:]
-
-
-def _start_of(generation: Generation) -> tuple[int, int]:
-    """Identifies the start of the task that made the generation."""
-    part = parts_of(generation)[0]
-    return part.attempt, part.restarts
-
-
-def _last_of_starts(good: Sequence[Generation], generations: Sequence[Generation]) -> list[Generation]:
-    """The last good generation of each start before the present start."""
-    last: dict[tuple[int, int], Generation] = {}
-    for generation in good:
-        if _start_of(generation) != _start_of(generations[0]):
-            last.setdefault(_start_of(generation), generation)
-    return list(last.values())
-
-
-def _by_age(good: Sequence[Generation]) -> list[Generation]:
-    """For each of `KEPT_AGES`, the oldest generation that is at most so much older than the newest."""
+def by_age(good: Sequence[Generation], ages: Iterable[int]) -> list[Generation]:
+    """For each age, the oldest generation that is at most so much older than the newest."""
     if not good:
         return []
     newest_time = time_of(good[0])
     oldest = []
-    for age in KEPT_AGES:
+    for age in ages:
         within_age = [generation for generation in good if newest_time - time_of(generation) <= age]
         oldest.append(within_age[-1])
     return oldest
 
 
-EXTRAS: Final[Extras] = ((Room.SOME, fallbacks), (Room.PLENTY, past), (Room.PLENTY, _first_failure))
+def start_of(generation: Generation) -> tuple[int, int]:
+    """Identifies the start of the task that made the generation."""
+    part = parts_of(generation)[0]
+    return part.attempt, part.restarts
+
+
+def _ends_of_starts(generations: Sequence[Generation], keep: Keep) -> list[Generation]:
+    """The last generation and the last good generation of the starts since the last declared save.
+
+    Only a declaration proves a save whole. A retry that cannot load its checkpoint may still write there, and so make
+    generations that look good. Any of the earlier starts may therefore have the only whole save.
+    """
+    starts: dict[tuple[int, int], list[Generation]] = {}
+    for generation in generations:
+        if origin_of(generation) == "declared" and is_good(generation) and not warning_of(generation):
+            break
+        starts.setdefault(start_of(generation), []).append(generation)
+    # Stops have a count of their own, so that no number of retries displaces the save that a stop has caused.
+    failed = [start for start in starts.values() if _has_failed_by_itself(start[0])]
+    stopped = [start for start in list(starts.values())[1:] if not _has_failed_by_itself(start[0])]
+    ends = []
+    for start in (*failed[: keep.failures], *stopped[: keep.stops]):
+        ends += [start[0], *islice(filter(is_good, start), 1)]
+    return ends + [with_same_files(generation, generations) for generation in ends]
+
+
+def _has_failed_by_itself(generation: Generation) -> bool:
+    return any(part.origin == "failure" and not part.is_stopped for part in parts_of(generation))

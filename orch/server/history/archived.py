@@ -58,8 +58,8 @@ class ArchivedJob:
         await self._store.archives.convert_stored(key)
         await collected.recall_from_node(self._pieces, self._row)
         state = self._backend.state()
-        needed = {record.key: record for ranks in stored.needed_generations(state, key) for record in ranks}
-        records, sizes = await self._store.index.unfold([*needed.values(), *stored.item_records(state, key)])
+        lasting = {record.key: record for ranks in stored.lasting_generations(state, key) for record in ranks}
+        records, sizes = await self._store.index.unfold([*lasting.values(), *stored.item_records(state, key)])
         if records:
             await self._put_chunks(sizes)
             listing = _Generations(records=tuple(records), sizes=tuple(sizes.items()))

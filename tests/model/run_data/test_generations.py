@@ -29,7 +29,9 @@ KINDS = {
     "inherited": {"origin": "running", "suspicion": "changed"},
     "torn": {"origin": "failure", "suspicion": "cut off", "is_torn": True},
     "uncaptured": {"origin": "running", "uncaptured": "db kept changing"},
+    "stopped": {"origin": "failure", "suspicion": "changed", "is_stopped": True},
 }
+UNLOADABLE = "running+running exit+failure | " * 2 + "exit+failure | " * 4
 
 
 def generation(number, kinds, *, every=MINUTE, **fields):
@@ -96,13 +98,6 @@ def test_the_last_good_and_the_last_declared_generation_stay(kinds, room):
     assert len(staying) <= {Room.LEAST: 3, Room.SOME: 6, Room.PLENTY: 11}[room]
 
 
-def test_without_a_good_generation_the_failure_that_a_start_has_loaded_stays():
-    staying = []
-    for number, kinds in enumerate(["exit+failure"] * 3 + ["exit+again"] * 3):
-        staying = kept([generation(number, kinds), *staying], Room.SOME)
-    assert numbers(staying) == [5, 2, 1]
-
-
 def committed(text, room, keep=kept):
     """The numbers of what stays after each generation of the text was committed in turn. `|` begins an attempt."""
     steps = [(attempt, kinds) for attempt, words in enumerate(text.split("|")) for kinds in words.split()]
@@ -112,8 +107,39 @@ def committed(text, room, keep=kept):
     return numbers(staying)
 
 
+@given(st.lists(st.tuples(st.integers(0, 5), st.sampled_from(["failure", "again", "torn"])), min_size=1, max_size=12))
+def test_without_a_declared_save_each_failure_and_the_good_generation_before_it_stay(starts):
+    text = " | ".join("running " * saves + ending for saves, ending in starts)
+    words = text.replace("|", "").split()
+    failures = {number for number, word in enumerate(words) if word != "running"}
+    assert failures | {number - 1 for number in failures if number} <= set(committed(text, Room.PLENTY))
+
+
 @cases(
-    "text, room, staying, staying_at_level_5",
+    "text, room, staying",
+    declared_save_frees_the_failures_before_it=("failure | failure | declared failure", Room.PLENTY, [3, 2]),
+    retries_displace_no_stop=("stopped" + " | failure" * 5, Room.PLENTY, [5, 4, 3, 2, 1, 0]),
+    three_earlier_stops_stay=("stopped | " * 6, Room.PLENTY, [5, 4, 3, 2]),
+    short_room_keeps_two_failures_and_a_stop=("stopped | stopped" + " | failure" * 3, Room.SOME, [4, 3, 1]),
+    failures_of_a_service_are_bounded=("failure | " * 102, Room.PLENTY, list(range(101, 1, -1))),
+)
+def test_over_several_starts(text, room, staying):
+    assert committed(text, room) == staying
+
+
+def test_a_few_generations_stay_by_age_and_the_last_before_each_of_three_restarts():
+    staying = []
+    for number in range(300):
+        staying = kept([generation(number, "running", restarts=number // 70), *staying], Room.PLENTY)
+    assert {299, 298, 297, 279, 209, 139} <= set(numbers(staying))
+    ages = [(299 - number) * MINUTE for number in numbers(staying)]
+    assert (len(staying) <= 9, max(ages) > 4 * HOUR, any(MINUTE < age <= HOUR for age in ages)) == (True, True, True)
+    assert numbers(kept(staying, Room.SOME)) == [299, 298, 279]
+    assert numbers(kept(staying, Room.LEAST)) == [299]
+
+
+@cases(
+    "text, room, at_level_6, at_level_5",
     retry_that_loads_slowly=("failure | failure | inherited again", Room.SOME, [3, 1, 0], [3, 2, 1]),
     retry_that_is_stopped=("failure | failure | again | failure", Room.PLENTY, [3, 1, 0], [3, 1]),
     first_generation_that_looks_good=("failure | running torn | failure", Room.PLENTY, [3, 2, 1, 0], [3, 2, 1]),
@@ -123,34 +149,19 @@ def committed(text, room, keep=kept):
         [7, 6, 5, 4, 3, 2, 1, 0],
         [7, 6, 5, 4, 3, 2, 0],
     ),
+    gang_without_a_good_generation=("exit+failure " * 3 + "exit+again " * 3, Room.SOME, [5, 2, 1], [5, 2, 1]),
+    gang_that_cannot_load=(UNLOADABLE, Room.PLENTY, [7, 3, 2, 1, 0], [7, 3, 2, 1, 0]),
+    gang_that_cannot_load_in_little_room=(UNLOADABLE, Room.SOME, [7, 2, 0], [7, 2, 0]),
 )
-def test_the_first_failure_may_have_the_only_whole_save_and_outlasts_a(text, room, staying, staying_at_level_5):
-    assert (committed(text, room), committed(text, room, rules_at(5)[kept])) == (staying, staying_at_level_5)
+def test_old_entries_keep_their_rule_for_a(text, room, at_level_6, at_level_5):
+    assert [committed(text, room, rules_at(level)[kept]) for level in (6, 5)] == [at_level_6, at_level_5]
 
 
 @cases("hours, staying", within_a_day=(8, [3, 2, 1, 0]), after_a_day=(9, [3, 2, 1]))
-def test_the_first_failure_stays_only(hours, staying):
+def test_at_level_6_the_first_failure_stays_only(hours, staying):
     kinds = ["failure", "running", "failure", "running"]
     generations = [generation(number, kinds[number], every=hours * HOUR) for number in reversed(range(4))]
-    assert numbers(kept(generations, Room.PLENTY)) == staying
-
-
-def test_attempts_that_cannot_load_a_good_generation_leave_the_last_files_of_the_attempts_before():
-    """A gang's generation may look good and have shards of different steps, while the ranks' last files are whole."""
-    text = "running+running exit+failure | " * 2 + "exit+failure | " * 4
-    assert committed(text, Room.PLENTY) == [7, 3, 2, 1, 0]
-    assert committed(text, Room.SOME) == [7, 2, 0]
-
-
-def test_a_few_generations_stay_by_age_and_the_last_before_each_of_two_restarts():
-    staying = []
-    for number in range(300):
-        staying = kept([generation(number, "running", restarts=number // 70), *staying], Room.PLENTY)
-    assert {299, 298, 279, 209} <= set(numbers(staying))
-    ages = [(299 - number) * MINUTE for number in numbers(staying)]
-    assert (len(staying) <= 7, max(ages) > 4 * HOUR, any(MINUTE < age <= HOUR for age in ages)) == (True, True, True)
-    assert numbers(kept(staying, Room.SOME)) == [299, 298, 279]
-    assert numbers(kept(staying, Room.LEAST)) == [299]
+    assert numbers(rules_at(6)[kept](generations, Room.PLENTY)) == staying
 
 
 def test_an_earlier_version_keeps_its_generation_while_there_is_room():
@@ -213,6 +224,18 @@ def test_generation_with(parts, origin, suspicion, is_unsafe):
     first_and_last_failure=("failure failure failure running running", [4], [4, 3], [4, 3, 2, 0]),
     default_behind_a_torn_save=("running failure torn", [2, 1, 0], [2, 1, 0], [2, 1, 0]),
 )
+def test_retention_at_level_6_of(text, least, some, plenty):
+    assert [numbers(rules_at(6)[kept](history(text), room)) for room in Room] == [least, some, plenty]
+
+
+@cases(
+    "text, least, some, plenty",
+    good_generations=("running running running running running", [4], [4, 3], [4, 3, 2, 0]),
+    files_of_an_unchanged_exit=("running torn exit=1", [2, 1, 0], [2, 1, 0], [2, 1, 0]),
+    last_declaration=("exit declared declared running running running", [5], [5, 4, 2], [5, 4, 3, 2, 0]),
+    last_with_all_files=("exit exit running running running uncaptured", [5], [5, 4, 3], [5, 4, 3, 2, 0]),
+    default_behind_a_torn_save=("running failure torn", [2, 1, 0], [2, 1, 0], [2, 1, 0]),
+)
 def test_retention_of(text, least, some, plenty):
     assert [numbers(kept(history(text), room)) for room in Room] == [least, some, plenty]
 
@@ -223,9 +246,10 @@ def test_retention_of(text, least, some, plenty):
     two_earlier_starts=(lambda number: {"restarts": number, "every": 25 * HOUR}, [4, 3, 2]),
     oldest_within_each_age=(lambda number: {"every": 5 * MINUTE}, [4, 3, 2, 0]),
 )
-def test_plenty_of_room_keeps(fields, staying):
+def test_at_level_6_plenty_of_room_keeps(fields, staying):
     generations = [generation(number, "running", **fields(number)) for number in reversed(range(5))]
-    assert numbers(kept(generations, Room.PLENTY)) == staying
+    assert numbers(rules_at(6)[kept](generations, Room.PLENTY)) == staying
+    assert set(staying) <= set(numbers(kept(generations, Room.PLENTY)))
 
 
 def test_generations_are_found_by_slot_and_id_and_resumed_without_gaps():
@@ -328,7 +352,7 @@ def test_a_row_has_the_time_of_the_last_rank_and_a_running_rank_outweighs_a_decl
 def test_the_oldest_generation_within_ten_minutes_an_hour_and_a_day_stays():
     minutes_ago = (0, 1, 9, 10, 11, 60, 61, 24 * 60, 24 * 60 + 1)
     generations = [generation(10_000 - age, "running") for age in minutes_ago]
-    assert [10_000 - number for number in numbers(kept(generations, Room.PLENTY))] == [0, 1, 10, 60, 24 * 60]
+    assert [10_000 - number for number in numbers(kept(generations, Room.PLENTY))] == [0, 1, 9, 10, 60, 24 * 60]
 
 
 def test_an_unchanged_exit_takes_no_place_of_a_good_generation():

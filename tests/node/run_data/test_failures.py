@@ -10,6 +10,8 @@ import pytest
 
 import orch
 from orch.common.platform import LINUX
+from orch.common.run_data.packing import unpack
+from orch.common.run_data.transfer import read_generation
 from orch.core.run_data.pacing import Timing
 from orch.core.run_data.saves import KILL_SECONDS
 from orch.node.allocs.task_runner import TaskRunner
@@ -177,6 +179,33 @@ def test_a_failure_does_not_take_the_room_of_the_good_generation(run):
     assert "max_stored_bytes" in run.log("stderr")
 
 
+def test_retries_that_write_bad_saves_displace_no_whole_save_and_history_keeps_all(run):
+    code = """
+        count = pathlib.Path(sys.argv[1], "starts")
+        with count.open("a") as starts:
+            starts.write("x")
+        start = count.stat().st_size
+        write(f"c/args-{start}.json")
+        if start > 1:
+            write("c/model.pt", "whole" if start == 2 else f"torn {start}")
+        sys.exit(1)
+    """
+
+    def models():
+        with run.remote() as remote:
+            manifests = [read_generation(remote, generation) for generation in remote.describe().generations]
+            saves = [entry for manifest in manifests for entry in manifest.entries if entry.path.endswith(b".pt")]
+            return {b"".join(parts).decode() for save in saves for _, parts in unpack(remote, [save])}
+
+    run.start(code, group=retries(5))
+    run.end("failed")
+    assert models() == {"whole", "torn 3", "torn 4", "torn 5", "torn 6"}
+    listed = run.generations()
+    run.world.collect("run", run.namespace)
+    assert [row.id for row in run.generations()] == [row.id for row in listed]
+    assert "whole" in models()
+
+
 def test_spare_generations_make_way_for_another_jobs_upload(run):
     run.start("for step in 'abc': write('c/last', step * 30_000); wait(step)")
     for step in "abc":
@@ -205,7 +234,7 @@ def test_spare_generations_make_way_before_a_result_in_history(run):
     """
     run.start(code, group=retries(3))
     run.end("failed")
-    assert len(run.generations()) == 3
+    assert len(run.generations()) == 4
     run.limit(110_000)
     run.world.do(run.world.keeper().trim(time.time_ns()))
     assert (len(run.generations()), run.world.row("earlier").has_result) == (2, True)

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from orch.core.state.snapshot import Snapshot
 from orch.model.errors import NotFound
 from orch.model.jobs.job import DEAD, Job
-from orch.model.run_data.generations import Room, by_preference, by_slot, kept
+from orch.model.run_data.generations import Room, by_preference, by_slot, kept, lasting
 from orch.model.run_data.names import argument_part, release_of
 from orch.model.run_data.segments import LAYOUTS, SEGMENTS, Segment
 from orch.model.run_data.spans import masks_in
@@ -153,12 +153,9 @@ def preferred_generations(state: Snapshot, owner: Owner) -> list[Generation]:
     return [by_preference(in_slot)[0] for in_slot in by_slot(generations(state, owner))]
 
 
-def needed_generations(state: Snapshot, owner: Owner) -> list[Generation]:
-    """The generations of a job that stay at any limit."""
-    needed = []
-    for in_slot in by_slot(generations(state, owner)):
-        needed += state.rule(kept)(in_slot, Room.LEAST)
-    return needed
+def lasting_generations(state: Snapshot, owner: Owner) -> list[Generation]:
+    """The generations of a job that outlast its garbage collection."""
+    return [generation for in_slot in by_slot(generations(state, owner)) for generation in state.rule(lasting)(in_slot)]
 
 
 def spare_records(job_records: Iterable[DataRecord]) -> list[RecordKey]:
@@ -198,8 +195,8 @@ def remains(state: Snapshot, owner: Owner) -> list[Generation]:
 
 def lasting_records(state: Snapshot, owner: Owner) -> list[DataRecord]:
     """What history keeps of a job's generations: the files to download, and the files to resume from."""
-    lasting = (*remains(state, owner), *needed_generations(state, owner))
-    return list({record.key: record for generation in lasting for record in generation}.values())
+    staying = (*remains(state, owner), *lasting_generations(state, owner))
+    return list({record.key: record for generation in staying for record in generation}.values())
 
 
 def item_records(state: Snapshot, owner: Owner) -> list[DataRecord]:

@@ -57,8 +57,11 @@ def test_generations_of(parts, newest, preferred, needed, needed_at_level_4, spa
     state = State(parts)
     assert distinct(stored.newest_generations(state, OWNER)) == newest
     assert distinct(stored.preferred_generations(state, OWNER)) == preferred
-    assert distinct(stored.needed_generations(state, OWNER)) == needed
-    assert distinct(stored.needed_generations(State(parts, level=4), OWNER)) == needed_at_level_4
+    assert distinct(stored.lasting_generations(State(parts, level=7), OWNER)) == distinct(
+        stored.generations(state, OWNER)
+    )
+    assert distinct(stored.lasting_generations(state, OWNER)) == needed
+    assert distinct(stored.lasting_generations(State(parts, level=4), OWNER)) == needed_at_level_4
     assert stored.spare_records(state.records) == [
         record.key for record in state.records if record.part.number in spare
     ]
