@@ -17,7 +17,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from orch.model.allocs.alloc import FAILED, LOST, RUN, Allocation, GangAttempt, RescheduleTracker, alloc_name
-from orch.model.allocs.exit_rules import REQUEUE, requeue_time, rule_of
+from orch.model.allocs.exit_rules import REQUEUE, failed_by_host, requeue_time, rule_of
 from orch.model.allocs.gang import (
     UNRECOVERABLE,
     gang_size,
@@ -188,6 +188,7 @@ def _returning(members: Sequence[Allocation], following: NextAttempt) -> frozens
         alloc.name
         for alloc in members
         if reason_of(alloc) not in NODE_FAULTS
+        and not failed_by_host(alloc)
         and not (is_reschedule and alloc.client_status == FAILED and alloc.desired_status == RUN)
     )
 

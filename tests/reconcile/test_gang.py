@@ -3,6 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
+from orch.core.lifecycle.events import host_fault
 from orch.model.allocs.alloc import DesiredTransition, GangAttempt, TaskEvent, TaskState
 from orch.model.allocs.gang import UNRECOVERABLE
 from orch.model.allocs.termination import Reason
@@ -131,6 +132,11 @@ def test_a_gang_of_one_member_restarts():
     member = make_alloc(0, "failed", gang=GangAttempt(number=1, size=1))
     view = make_view([member], count=1, restart_policy=TWICE)
     assert reconcile_gang(view, view.job).next.attempt.number == 2
+
+
+def test_a_member_does_not_return_to_a_full_disk():
+    state = TaskState(state="dead", failed=True, events=(host_fault("full", is_requeued=True),))
+    assert reconciled({"task_states": {"main": state}}).next.returning == {"web.api[1]", "web.api[2]"}
 
 
 @pytest.mark.parametrize("reason", sorted(NODE_FAULTS - {Reason.QUARANTINED}))

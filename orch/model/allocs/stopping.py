@@ -31,5 +31,9 @@ class Notice(NamedTuple):
 
 
 DEFAULT_STOP_LIMITS: Final = StopLimits()
+RUN_KILL_TIMEOUT: Final = 30 * SECOND
+"""The `kill_timeout` of a run that sets none."""
+MAX_RUN_KILL_TIMEOUT: Final = HOUR
+"""The cap on a run's `kill_timeout` on a node without `max_kill_timeout`. No cap would let a run evade time limits."""
 KILL_LIMIT_ATTRIBUTE: Final = "orch.max_kill_timeout"
-"""The node attribute that shows the node's option `max_kill_timeout`."""
+"""The node attribute with the node's cap on a run's `kill_timeout`."""

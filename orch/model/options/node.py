@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from math import inf
 from typing import Final
 
-from orch.model.allocs.stopping import DEFAULT_STOP_LIMITS, StopLimits
+from orch.model.allocs.stopping import DEFAULT_STOP_LIMITS, MAX_RUN_KILL_TIMEOUT, StopLimits
 from orch.model.lang.durations import format_duration
 from orch.model.nodes.cpuset import parse_cores
 from orch.model.nodes.node import MAX_DYNAMIC_PORT, MIN_DYNAMIC_PORT
@@ -107,7 +107,9 @@ VOLUME_PLUGIN_DIR = Option(
     "host_volume_plugin_dir", str, "/opt/nomad/host_volume_plugins", "Directory of host volume plugins"
 )
 
-MAX_KILL_TIMEOUT = Option("max_kill_timeout", DURATION, "30s", "Upper limit for a task's `kill_timeout`")
+MAX_KILL_TIMEOUT = Option(
+    "max_kill_timeout", DURATION, "30s", "Upper limit for a task's `kill_timeout`; unless it is set, a run may have 1 h"
+)
 MAX_STOP_DELAY = Option(
     "max_stop_delay",
     DELAY,
@@ -204,6 +206,11 @@ RAY_MASKS = Option(
 RAY_IDLE_TIMEOUT = Option(
     "ray.idle_timeout", _SECONDS_OR_OFF, "1m", "How long an autoscaled worker is idle before its agent exits, or `off`"
 )
+
+
+def max_run_kill_timeout(options: Mapping[str, str]) -> int:
+    """A node's cap on a run's `kill_timeout`. Nomad's default is too short for the save of a large model."""
+    return MAX_KILL_TIMEOUT.of(options) if MAX_KILL_TIMEOUT.name in options else MAX_RUN_KILL_TIMEOUT
 
 
 def stop_limits(options: Mapping[str, str]) -> StopLimits:

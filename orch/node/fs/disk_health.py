@@ -1,9 +1,14 @@
-"""Finds out whether the node's own disk takes writes. A full disk is no fault: `disk_watch` makes space there."""
+"""Finds out whether the node's own disk takes writes.
+
+A full disk needs no quarantine, because `disk_watch` makes space there. But a run that fails on a disk which something
+else has filled is not at fault (`cause_of_full_disk`).
+"""
 
 from __future__ import annotations
 
 import errno
 import os
+import shutil
 import sys
 import tempfile
 import time
@@ -12,8 +17,10 @@ from pathlib import Path
 from typing import Final, final
 
 from orch.common.limits.deadlines import PathHangs, within_deadline
-from orch.common.platform import LINUX
+from orch.common.platform import LINUX, disk
+from orch.core.lifecycle import full_disk
 from orch.model.nodes.node import NodeFault
+from orch.node.fs.disk_space import Use, is_same_disk, measure
 
 SOURCE: Final = "disk"
 STALL_SECONDS: Final = 30.0
@@ -46,6 +53,27 @@ class DiskHealth:
             return ""
         self.fault = fault
         return fault.message
+
+
+def cause_of_full_disk(data_dir: Path, alloc_id: str, *, requested: int, requeues: int) -> str:
+    """Names a full disk that is to blame for a run's failure; empty if there is none. May block.
+
+    `requested` is the allocation's `ephemeral_disk` in bytes.
+    """
+    own = data_dir / "alloc" / alloc_id
+    for directory in (data_dir, data_dir / "alloc"):
+        try:
+            total, _, free = shutil.disk_usage(directory)
+            space, inodes = full_disk.Capacity(total, free), full_disk.Capacity(*disk.inodes(directory))
+        except OSError:  # the test write finds a broken disk
+            continue
+        if not full_disk.is_full(space, inodes):
+            continue
+        use = measure(str(own), sys.maxsize) if is_same_disk(own, directory) else Use()
+        claim = full_disk.Claim(use.bytes, use.inodes, requested, requeues)
+        if not use.is_partial and full_disk.is_filled_by_others(space, inodes, claim):
+            return f"{directory} is full, and other programs have filled it"
+    return ""
 
 
 def _first_fault(data_dir: Path, *, is_durable: bool) -> NodeFault | None:

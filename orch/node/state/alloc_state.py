@@ -20,8 +20,11 @@ from orch.core.lifecycle.effects import Effect
 from orch.core.lifecycle.restart import ExitResult
 from orch.model.allocs.alloc import TASK_DEAD, TaskEvent, TaskState
 from orch.model.jobs.job import BATCH, SERVICE
-from orch.model.options.node import stop_limits
+from orch.model.jobs.policies import EphemeralDisk
+from orch.model.options.node import max_run_kill_timeout, stop_limits
 from orch.model.runs.usage import Usage
+from orch.model.util.sizes import MIB
+from orch.node.fs.disk_health import cause_of_full_disk
 from orch.node.host.task_counters import group_key
 from orch.node.state.context import AllocContext
 from orch.node.state.run_state import RunState
@@ -51,17 +54,18 @@ class AllocState:
         self._handles = handles
         self._boot_ids = boot_ids
         self._after_step = after_step
+        config = context.shared.config
         self._machine = AllocMachine(
             context.group,
             context.job.type,
             now=time.time_ns(),
             draw=JITTER.random,
             states=known.states if known else None,
-            max_kill_timeout=context.shared.config.max_kill_timeout,
+            max_kill_timeout=max_run_kill_timeout(config.options) if context.job.run else config.max_kill_timeout,
             redact=context.redactor.event,
             started_at=known.started_at if known else 0,
             is_gang=context.job.is_gang,
-            stop_limits=stop_limits(context.shared.config.options),
+            stop_limits=stop_limits(config.options),
         )
 
     @property
@@ -142,7 +146,7 @@ class AllocState:
 
     def fail_or_requeue(self, task: str, event: TaskEvent) -> None:
         """`fail`, after an error that a faulty disk may have caused. May block."""
-        cause = self._shared.disk.cause_of_failure(self._shared.config.data_dir)
+        cause = self._fault_of_disk()
         if not (cause and self.host_failed(cause)):
             self.fail(task, event)
 
@@ -159,8 +163,18 @@ class AllocState:
         """Requeue the allocation if a task, or ("") the set-up, has failed on a faulty disk. May block."""
         if self.is_stopping:
             return False
-        cause = self._shared.disk.cause_of_failure(self._shared.config.data_dir)
+        cause = self._fault_of_disk()
         return bool(cause) and self.host_failed(cause, (task, failure))
+
+    def _fault_of_disk(self) -> str:
+        """Empty unless the disk is broken, or is full through no fault of this run. May block."""
+        context = self._context
+        data_dir = self._shared.config.data_dir
+        fault = self._shared.disk.cause_of_failure(data_dir)
+        if fault or context.job.run is None or context.fills_disk:
+            return fault
+        requested = (context.group.ephemeral_disk or EphemeralDisk()).size_mb * MIB
+        return cause_of_full_disk(data_dir, context.alloc.id, requested=requested, requeues=context.alloc.requeues)
 
     def adopt(self, alive: Sequence[str]) -> list[str]:
         """Mark the tasks that survived an agent restart as running. Returns the tasks that exited meanwhile."""

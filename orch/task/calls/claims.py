@@ -40,8 +40,10 @@ CHECK_SECONDS = 3.0
 """How often a worker asks whether its running call was cancelled. Each busy worker asks, so the leader pays for it."""
 CHECK_TIMEOUT_SECONDS = 1.0
 """The worker neither copies its call's output nor enforces the call's timeout while it waits for that response."""
-DISK_FAULTS = (errno.EROFS, errno.EIO, errno.ESTALE, errno.ENOTCONN)
-"""The errors of `disk_health.FAULTS`, which a task cannot import."""
+DISK_FAULTS = (errno.EROFS, errno.EIO, errno.ESTALE, errno.ENOTCONN, errno.ENOSPC)
+"""The errors of `disk_health.FAULTS`, which a task cannot import, and that of a full disk."""
+PROBE_BYTES = 4096
+"""Fewer bytes may fit into the inode, and so onto a full disk."""
 
 
 TYPE_CHECKING = False
@@ -75,14 +77,15 @@ def batch_size(made: int, seconds: float) -> int:
 
 
 def exit_on_faulty_disk() -> None:
-    """End the worker if its node's disk is broken, so that a failure caused by the disk is not a call's outcome.
+    """End the worker if its node's disk is broken or full, so that a failure of the disk is not a call's outcome.
 
-    The node then requeues the worker, and the leader releases the worker's claims.
+    The node then requeues the worker, unless the worker has filled the disk. The leader releases the worker's claims.
     """
     probe = f"{os.environ['NOMAD_ALLOC_DIR']}/tmp/.orch-probe-{os.getpid()}"
     try:
-        os.mkdir(probe)  # noqa: PTH102  # importing pathlib would delay every call
-        os.rmdir(probe)  # noqa: PTH106
+        with open(probe, "wb", buffering=0) as file:
+            os.unlink(probe)  # noqa: PTH108  # importing pathlib would delay every call
+            file.write(bytes(PROBE_BYTES))
     except OSError as error:
         if error.errno in DISK_FAULTS:
             sys.exit(f"the worker cannot write to its node's disk: {error.strerror}")

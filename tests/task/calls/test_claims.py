@@ -135,12 +135,15 @@ def test_no_call_starts_after_a_stop(monkeypatch):
     assert list(calls) == []
 
 
-@pytest.mark.parametrize(("code", "exits"), [*((code, True) for code in FAULTS), (errno.ENOSPC, False)])
-def test_only_a_broken_disk_ends_the_worker(monkeypatch, code, exits):
-    def mkdir(path):
+@pytest.mark.parametrize(
+    ("code", "exits"), [*((code, True) for code in (*FAULTS, errno.ENOSPC)), (errno.EACCES, False)]
+)
+def test_only_a_broken_or_full_disk_ends_the_worker(monkeypatch, code, exits):
+    def reject(*_, **__):
         raise OSError(code, os.strerror(code))
 
-    monkeypatch.setattr(claims, "os", SimpleNamespace(environ={"NOMAD_ALLOC_DIR": "/"}, getpid=os.getpid, mkdir=mkdir))
+    monkeypatch.setenv("NOMAD_ALLOC_DIR", "/")
+    monkeypatch.setattr(claims, "open", reject, raising=False)
     try:
         claims.exit_on_faulty_disk()
     except SystemExit:
