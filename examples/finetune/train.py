@@ -1,6 +1,6 @@
 """Fine-tune a small encoder to tell praise from complaints. The script resumes from its last checkpoint.
 
-orch run -memory 4GiB -checkpoint checkpoints -output model -kill-signal SIGTERM -kill-timeout 30s train.py
+orch run -memory 4GiB -checkpoint checkpoints -output model train.py
 """
 
 import argparse

@@ -37,7 +37,7 @@ from orch.model.nodes.node import (
     NodeResources,
     ReservedNetworks,
 )
-from orch.model.options.node import MAX_ALLOCS, PEER_PORT, STARTS_INELIGIBLE
+from orch.model.options.node import MAX_ALLOCS, PEER_PORT, STARTS_INELIGIBLE, max_run_kill_timeout
 from orch.node.config import ClientConfig, Shared
 from orch.node.consul.mesh import mesh_attributes
 from orch.node.health.services import CONSUL_ATTRIBUTES, stands_in
@@ -68,7 +68,7 @@ def describe_node(shared: Shared, node_id: str, secret_id: str, host: Host, meta
     drivers = probe_drivers(shared)
     network_attributes, more_networks = network_facts(shared.networks.cni)
     attributes = {**host.attributes, **network_attributes, **SECRETS, **shared.vaults.attributes}
-    attributes[KILL_LIMIT_ATTRIBUTE] = format_duration(config.max_kill_timeout)
+    attributes[KILL_LIMIT_ATTRIBUTE] = format_duration(max_run_kill_timeout(config.options))
     if ray_expiry := ray_certificate_expiry():
         attributes[RAY_EXPIRY_ATTRIBUTE] = str(ray_expiry[0])
     devices, failed = probe_devices(shared)

@@ -15,6 +15,10 @@ if TYPE_CHECKING:
 
 RELEASE_VARIABLE = "ORCH_RELEASE_ID"
 """In an endpoint's replica: the ID of its release."""
+KILL_SIGNAL = "ORCH_KILL_SIGNAL"
+"""The variable with the run's `kill_signal`."""
+AUTO_SIGNAL = "auto"
+"""The value of `KILL_SIGNAL` in a run that names no signal. `processes/stopping.py` then chooses the signal."""
 HAS_PACKAGES = "ORCH_PYTHON_PACKAGES"
 """The variable with which a run asks its node for an overlay of the cache."""
 MHZ_PER_CPU = 2000

@@ -18,6 +18,7 @@ PREPARING = ".orch-preparing"
 def start_upload(plan: Plan, local: str) -> int:
     """As `start`, in the uploaded working directory."""
     os.chdir(f"{local}/code")
+    os.environ.setdefault(environment.KILL_SIGNAL, environment.AUTO_SIGNAL)
     repository.attach(local, has_items="array" in plan or plan.get("calls", 1) > 1)
     if os.path.exists(environment.MLFLOW_DATABASE) or os.path.exists(environment.MLFLOW_FILE_STORE):
         from .mlflow_stores import check_upload

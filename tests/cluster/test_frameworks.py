@@ -7,11 +7,14 @@ import shlex
 import shutil
 import subprocess
 import sys
+from contextlib import suppress
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
 import orch
+from orch.model.errors import NotFound
 from orch.sdk.client.run_data import open_remote
 from tests.support.manual.examples import example as manual_example
 from tests.support.one_server import one_server
@@ -94,6 +97,44 @@ def test_a_preempted_fine_tune_resumes_and_returns_its_model(running, submit, tm
     )
     classify += "(['The play was fantastic.', 'The play was dreadful.'])))"
     assert subprocess.check_output([sys.executable, "-c", classify], cwd=tmp_path, text=True) == "LABEL_1 LABEL_0\n"
+
+
+@pytest.mark.parametrize(
+    "command",
+    [["python", "stopped_trainer.py"], ["sh", "-c", 'python stopped_lightning.py "$0"; exit']],
+    ids=["trainer", "lightning"],
+)
+def test_a_frameworks_own_save_on_sigterm_loses_no_step_in_three_drains(running, tmp_path, command):
+    def numbers(lines, start):
+        return [int(line.split()[-1]) for line in lines if line.startswith(start)]
+
+    def has_made_a_step(starts):
+        with suppress(NotFound):  # the log does not exist yet
+            lines = list(job.logs())
+            return len(numbers(lines, "starts at")) == starts and lines[-1].startswith("has made step")
+        return False
+
+    project, local = (shutil.copytree(ROOT / "tests/cluster/training", tmp_path / name) for name in ("run", "local"))
+    flags = ["-detach", *ENV, "-env=HF_HUB_OFFLINE=1", "-memory=2GiB", "-checkpoint=checkpoints"]
+    done = cli(running, project, "run", *flags, "--", *command, "3")
+    assert done.returncode == 0, done.stderr
+    job = running.cluster.job(done.stdout.strip())
+    for starts in (1, 2, 3):
+        wait_until(lambda starts=starts: has_made_a_step(starts), f"a step of start {starts}", TIMEOUT, interval=0.5)
+        path = f"/v1/node/{max(job.allocations(), key=lambda alloc: alloc['CreateIndex'])['NodeID']}"
+        running.cluster.client.put(f"{path}/drain", {"DrainSpec": {"Deadline": -1}})
+        wait_until(lambda path=path: not running.cluster.client.get(path).data["Drain"], "the drain", TIMEOUT)
+        running.cluster.client.put(f"{path}/eligibility", {"Eligibility": "eligible"})
+    lines = list(job.wait("complete", TIMEOUT).logs())
+
+    starts = numbers(lines, "starts at")
+    assert len(starts) == 4 and starts == sorted(set(starts)), lines
+    steps = numbers(lines, "has made step")
+    assert len(steps) - len(set(steps)) <= 3, "the Trainer may save just before the last step of a start"
+    environment = {**os.environ, "HF_HUB_OFFLINE": "1", "HF_HUB_DISABLE_TELEMETRY": "1", "OMP_NUM_THREADS": "1"}
+    environment["PATH"] = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
+    undisturbed = subprocess.check_output([*command, "0"], cwd=local, env=environment, text=True).splitlines()[-1]
+    assert undisturbed.startswith("weights") and lines[-1] == undisturbed
 
 
 def test_the_manuals_pytorch_program_continues_from_its_checkpoint(running, tmp_path):

@@ -142,7 +142,7 @@ def test_pins_in_an_image_are_honoured_or_named(running, tmp_path):
     assert output == "1.0\n", errors
 
 
-@pytest.mark.parametrize("kill_signal", ["SIGINT", "SIGTERM"])
+@pytest.mark.parametrize("kill_signal", ["SIGINT", None])
 def test_a_stop_reaches_the_program_behind_a_script(running, tmp_path, kill_signal):
     check_a_stop(running.cluster, tmp_path, kill_signal, image=PYTHON_IMAGE)
 

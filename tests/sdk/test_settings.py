@@ -131,7 +131,7 @@ def test_a_wrong_setting_of_a_script_gets_advice(settings, error):
     ("flag", "code", "message"),
     [
         ("-kill-signal=SIGNOPE", 1, "Error: the kill signal 'SIGNOPE' is not the name of a signal"),
-        ("-kill-timeout=2m", 0, "kill a task after 30s; raise their option max_kill_timeout"),
+        ("-kill-timeout=2h", 1, "kills a task after 1h0m0s: shorten the timeout"),
         ("-resume=nope", 1, "Error: cannot resume from job 'nope': No job"),
         ("-resume=", 1, "Error: resume is an earlier run"),
         ("-exclude=*.py", 0, "excluded, but uploaded because the run needs it: main.py"),
@@ -144,12 +144,6 @@ def test_run_explains_a_flag_that_cannot_take_effect(running, tmp_path, flag, co
     (tmp_path / "data").symlink_to("gone")
     done = cli(running, tmp_path, "run", "-detach", flag, "main.py")
     assert done.returncode == code and message in done.stderr, done.stderr
-
-
-@pytest.mark.slow
-def test_a_kill_timeout_within_the_limit_gives_no_warning(running):
-    job = orch.Job("patient", orch.Task("main", orch.exec("true"), kill_timeout="30s", memory="1TiB"), type="batch")
-    assert running.cluster.client.put("/v1/jobs", job.to_json()).data["Warnings"] == ""
 
 
 def test_disk_is_the_request_of_the_group():

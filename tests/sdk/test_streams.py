@@ -218,6 +218,6 @@ def test_missing_output_is_named(running, shell, tmp_path):
     assert logs.returncode == 0 and "is incomplete: log rotation has removed 3 files" in logs.stderr
 
 
-@pytest.mark.parametrize("kill_signal", ["SIGTERM", pytest.param("SIGUSR1", marks=pytest.mark.extended)])
+@pytest.mark.parametrize("kill_signal", [None, pytest.param("SIGUSR1", marks=pytest.mark.extended)])
 def test_a_stop_reaches_an_isolated_program_behind_a_script(running, tmp_path, kill_signal):
     check_a_stop(running.cluster, tmp_path, kill_signal)

@@ -35,8 +35,8 @@ LINES = "import sys\nfor n in range(int(sys.argv[1])): sys.stdout.buffer.write(b
 
 def check_a_stop(cluster, directory, kill_signal, **settings):
     write(directory, {"train.py": TRAINER, "train.sh": "python train.py | tee log"})
-    settings |= {"cluster": cluster, "working_dir": directory, "memory": 200, "kill_timeout": "30s"}
+    settings |= {"cluster": cluster, "working_dir": directory, "memory": 200}
     job = orch.run_command("bash", "train.sh", kill_signal=kill_signal, **settings)
     wait_until(lambda: "training" in job.logs(), "the program's start", 60)
     job.stop()
-    assert list(job.logs(follow=True)) == ["training", f"saved {kill_signal}"]
+    assert list(job.logs(follow=True)) == ["training", f"saved {kill_signal or 'SIGTERM'}"]

@@ -208,7 +208,11 @@ class Task(LazyBlock):
     kill_timeout: Duration = about(
         "Time between the kill signal and SIGKILL.",
         default="5s",
-        setting=Setting(flag="kill-timeout duration", section="Checkpoints, failures and stops"),
+        setting=Setting(
+            help="Time for the program to save and exit after the stop signal. Default: 30s.",
+            flag="kill-timeout duration",
+            section="Checkpoints, failures and stops",
+        ),
     )
     log_config: LogConfig | None = about("Log rotation.", hcl="logs", default={})
     artifacts: Items[Artifact] = about("Files to download before the task starts.", hcl="artifact", replaces_tasks=True)
@@ -220,7 +224,11 @@ class Task(LazyBlock):
     )
     kill_signal: str = about(
         "Signal that asks the task to stop. Default: SIGINT, or a container's own stop signal.",
-        setting=Setting(flag="kill-signal signal", section="Checkpoints, failures and stops"),
+        setting=Setting(
+            help="Signal that asks the program to stop. Default: SIGTERM if the program handles it, else SIGINT.",
+            flag="kill-signal signal",
+            section="Checkpoints, failures and stops",
+        ),
     )
     kind: str = about(unsupported="It marks the proxies of Consul Connect.")
     csi_plugin_config: CSIPluginConfig | None = about(

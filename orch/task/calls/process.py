@@ -15,12 +15,14 @@ import sys
 import time
 from collections.abc import Callable
 
+from ..environment import AUTO_SIGNAL, KILL_SIGNAL
 from . import late_imports
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import NoReturn
 
+    from ..processes.stopping import Stop
     from .program import Program
 
 assert sys.platform != "win32"
@@ -178,6 +180,8 @@ class CallProcess:
 
     def __init__(self, tick: Callable[[], bool], preloads: bool, stop: tuple[str, float] | None = None) -> None:
         self._stop = stop
+        self._stopping: Stop | None = None
+        """The signal on its way through the call's processes."""
         self._is_cancelled = False
         self.stops: list[int] = []
         """The signals that have asked the task to stop."""
@@ -195,8 +199,16 @@ class CallProcess:
     def _forward(self, number: int, _: object) -> None:
         self.stops.append(number)
         if self._pid:
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(self._pid, number)
+            self._signal(number)
+
+    def _signal(self, number: int) -> None:
+        if number == signal.SIGINT and os.environ.get(KILL_SIGNAL) == AUTO_SIGNAL:
+            from ..processes.stopping import Stop  # most workers are never stopped
+
+            self._stopping = Stop(number, [self._pid], self._stopping)
+            return
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(self._pid, number)
 
     def start(self) -> socket.socket:
         """The connection to the process, which is started if there is none."""
@@ -262,8 +274,9 @@ class CallProcess:
         from ..processes.kernel import adopt_orphans  # slow, and most workers with `reuse` do without
 
         adopt_orphans()
-        os.kill(self._pid, getattr(signal, self._stop[0], signal.SIGTERM))
+        self._signal(getattr(signal, self._stop[0], signal.SIGTERM))
         self.close(self._stop[1])
+        self._stopping = None
         for pid in descendants(os.getpid()):
             with contextlib.suppress(OSError):
                 os.kill(pid, signal.SIGKILL)
@@ -295,6 +308,8 @@ class CallProcess:
         readable = self._select(sources, left if self._pid else 0)
         if self._wakeup in readable:
             self._wakeup.recv(4096)
+        if self._stopping is not None:
+            self._stopping.advance()
         if self._pid and (not readable or self._wakeup in readable):
             pid, status = os.waitpid(-1, os.WNOHANG)
             while pid not in (0, self._pid):  # an orphan

@@ -12,8 +12,10 @@ import pytest
 from uv import find_uv_bin
 
 from orch.task import entry
+from orch.task.environment import AUTO_SIGNAL, KILL_SIGNAL
 from orch.task.processes import stopping
-from orch.task.processes.stopping import KILL_SIGNAL, kill_tree
+from orch.task.processes.stopping import kill_tree
+from tests.support.cases import cases
 from tests.support.projects import write
 from tests.support.stopped_runs import TRAINER
 from tests.support.wait import wait_until
@@ -38,9 +40,9 @@ SAMPLE = {("script", "SIGINT"), ("nested", "SIGTERM"), ("tee", "SIGINT"), ("trap
 GANG = {"MASTER_ADDR": "127.0.0.1", "MASTER_PORT": "1", "NODE_RANK": "0", "RANK": "0", "WORLD_SIZE": "2"}
 
 
-def stopped(directory, line, name, *, is_gang=False):
+def stopped(directory, line, name, *, is_gang=False, program=TRAINER):
     """The output of a wrapper until the task's first process has exited, when a node would kill the others."""
-    write(directory, {"train.py": TRAINER, "train.sh": line})
+    write(directory, {"train.py": program, "train.sh": line})
     plan = {"command": ["bash", "train.sh"], "nodes": 2 * is_gang}
     env = {**os.environ, "NOMAD_TASK_DIR": str(directory), KILL_SIGNAL: name, **(GANG if is_gang else {})}
     command = [sys.executable, entry.__file__, json.dumps(plan)]
@@ -50,7 +52,7 @@ def stopped(directory, line, name, *, is_gang=False):
     try:
         wait_until((directory / "ready").exists, "the program's start", 30)
         family += process.children(recursive=True)
-        process.send_signal(getattr(signal, name))
+        process.send_signal(signal.SIGINT if name == AUTO_SIGNAL else getattr(signal, name))
         process.wait(30)
         return (directory / "out").read_text()
     finally:
@@ -69,6 +71,44 @@ def stopped(directory, line, name, *, is_gang=False):
 )
 def test_the_program_saves_with_its_worker(tmp_path, wrapper, name):
     assert stopped(tmp_path, WRAPPERS[wrapper], name) == f"training\nsaved {name}\n"
+
+
+ONLY_SIGINT = TRAINER.replace("signal.SIGTERM, ", "")
+CHOOSING = WRAPPERS | {
+    "direct": "exec python train.py",
+    "subprocess": 'exec python -c \'import subprocess; subprocess.run(["python", "train.py"])\'',
+}
+
+
+@pytest.mark.parametrize(
+    ("wrapper", "name"),
+    [
+        (wrapper, name)
+        for wrapper in CHOOSING
+        for name in ("SIGINT", "SIGTERM")
+        # `subprocess.run` kills its child at SIGINT, and these traps pass on the signal that they get.
+        if name == "SIGTERM" or wrapper not in ("subprocess", "trap")
+    ],
+)
+def test_without_a_named_signal_the_program_gets_sigterm_only_if_it_handles_that(tmp_path, wrapper, name):
+    program = TRAINER if name == "SIGTERM" else ONLY_SIGINT
+    assert stopped(tmp_path, CHOOSING[wrapper], AUTO_SIGNAL, program=program) == f"training\nsaved {name}\n"
+
+
+@cases(
+    "line, after",
+    next_command_does_not_start=("python train.py; echo evaluates", ""),
+    trap_for_exit_runs_after_the_save=("trap 'echo cleans up' EXIT; python train.py; echo evaluates", "cleans up\n"),
+    trap_for_sigterm_runs=("trap 'echo trapped; exit' TERM; python train.py", "trapped\n"),
+    two_traps_run=("trap 'echo one; exit' TERM; trap 'echo two' EXIT; python train.py", "one\ntwo\n"),
+)
+def test_after_a_chosen_sigterm_a_scripts(tmp_path, line, after):
+    assert stopped(tmp_path, line, AUTO_SIGNAL) == f"training\nsaved SIGTERM\n{after}"
+
+
+def test_each_rank_of_a_gang_gets_the_signal_that_it_handles(tmp_path):
+    output = stopped(tmp_path, WRAPPERS["tee"], AUTO_SIGNAL, is_gang=True)
+    assert output == "[rank 0] training\n[rank 0] saved SIGTERM\n"
 
 
 @pytest.mark.parametrize("name", ["SIGTERM", "SIGUSR1"])

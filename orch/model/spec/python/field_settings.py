@@ -204,7 +204,7 @@ class TaskFields(TypedDict, total=False):
     kill_timeout: Annotated[
         str | timedelta | Literal[0] | None,
         Setting(
-            help="Time between the kill signal and SIGKILL. Default: 5s.",
+            help="Time for the program to save and exit after the stop signal. Default: 30s.",
             flag="kill-timeout duration",
             section="Checkpoints, failures and stops",
         ),
@@ -212,7 +212,7 @@ class TaskFields(TypedDict, total=False):
     kill_signal: Annotated[
         str | None,
         Setting(
-            help="Signal that asks the task to stop. Default: SIGINT, or a container's own stop signal.",
+            help="Signal that asks the program to stop. Default: SIGTERM if the program handles it, else SIGINT.",
             flag="kill-signal signal",
             section="Checkpoints, failures and stops",
         ),

@@ -9,6 +9,7 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Final
 
+from orch.model.allocs.stopping import RUN_KILL_TIMEOUT
 from orch.model.spec.files.durations import parse_duration
 from orch.model.spec.python.day_durations import without_days
 from orch.model.spec.python.run_settings import RunSettings
@@ -94,13 +95,11 @@ def _check_values(settings: RunSettings) -> None:
 
 def item_stop(settings: RunSettings) -> tuple[str, float]:
     """`Plan.stop`: how a node would stop the run. Raises: TypeError."""
-    name = str(settings.get("kill_signal") or ("SIGTERM" if settings.get("image") else "SIGINT"))
-    grace = settings.get("kill_timeout")
+    name = str(settings.get("kill_signal") or "SIGINT")
+    grace = settings.get("kill_timeout") or timedelta(seconds=RUN_KILL_TIMEOUT / SECOND)
     try:
         seconds = (
-            grace.total_seconds()
-            if isinstance(grace, timedelta)
-            else parse_duration(without_days(str(grace or "5s"))) / SECOND
+            grace.total_seconds() if isinstance(grace, timedelta) else parse_duration(without_days(str(grace))) / SECOND
         )
     except ValueError:
         raise TypeError(f'kill_timeout is a duration such as "30s", not {grace!r:.60}') from None

@@ -11,7 +11,9 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, NamedTuple, cast
 
+from orch.model.allocs.stopping import RUN_KILL_TIMEOUT
 from orch.model.errors import BadRequest
+from orch.model.lang.durations import format_duration
 from orch.model.run_data.names import variable_path
 from orch.model.runs.run_json import RUN_PROGRAM
 from orch.model.spec.python import builders
@@ -32,9 +34,8 @@ from orch.sdk.launch.uploads.git_directory import git_directory
 from orch.sdk.launch.uploads.libraries import SAVING, saving_package
 from orch.sdk.launch.uploads.named_copies import warn_of_named_copies
 from orch.sdk.launch.uploads.project_files import Tree, further_files, survey
-from orch.task.environment import HAS_PACKAGES, RELEASE_VARIABLE, has_packages
+from orch.task.environment import HAS_PACKAGES, KILL_SIGNAL, RELEASE_VARIABLE, has_packages
 from orch.task.plan import Plan
-from orch.task.processes.stopping import KILL_SIGNAL
 
 log: Final = logging.getLogger("orch.sdk")
 
@@ -188,6 +189,9 @@ class RunOptions:
             settings["env"][RELEASE_VARIABLE] = self.release
         if kill_signal := settings.get("kill_signal"):
             settings["env"][KILL_SIGNAL] = kill_signal
+        elif image:
+            settings["kill_signal"] = "SIGINT"  # the image's own stop signal is not meant for orch's launcher
+        settings["kill_timeout"] = settings.get("kill_timeout") or format_duration(RUN_KILL_TIMEOUT)
         secret = builders.Block(Name=SECRET_BLOCK, Provider="nomad", Path=variable_path(job_id, self.release))
         mounts = [
             {"volume": f"volume{at}", "destination": volume.destination, "read_only": volume.read_only}

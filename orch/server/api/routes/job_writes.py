@@ -30,7 +30,6 @@ from orch.model.responses.write_responses import (
     PeriodicForceResponse,
     WriteResponse,
 )
-from orch.model.spec.intake.prepare import add_warnings
 from orch.model.values import DEFAULT_NAMESPACE, DEFAULT_REGION
 from orch.server.api.driver_checks import with_driver_warnings
 from orch.server.api.encoding.bodies import Blob, Unsigned
@@ -38,7 +37,7 @@ from orch.server.api.http.if_match import if_match, if_match_param
 from orch.server.api.http.permissions import STOP_JOB, somewhere, spaces
 from orch.server.api.http.query import Query, Rejected
 from orch.server.api.http.routes import ApiResponse, ask, call
-from orch.server.api.kill_timeout_warning import kill_timeout_warning
+from orch.server.api.kill_timeout_check import check_kill_timeout
 from orch.server.api.routes import multiregion
 from orch.server.server import Server
 
@@ -131,6 +130,7 @@ async def register(server: Server, query: Query) -> JobRegisterResponse:
     request = query.read(JobRegisterRequest)
     job = await off_loop(query, partial(job_document, server, query, request.job, "register-job"))
     check_priority(request.eval_priority)
+    check_kill_timeout(job, server.state())
     if run_documents.has_new_fields(job) and await server.upgrades.level() < run_meta.BLOCK_LEVEL:
         job = await off_loop(query, partial(run_documents.with_keys, job))  # the leader may run release 0.6.0
     fields: dict[str, Any] = asdict(request) | {"job": job}
@@ -148,8 +148,6 @@ async def register(server: Server, query: Query) -> JobRegisterResponse:
         multiregion.check_not_away(server.state(), registration.namespace, registration.job_id)
         response = await ask(server, registration)
     warnings = response["Warnings"]
-    if warning := kill_timeout_warning(job, server.state()):
-        warnings = add_warnings(warnings, [warning])
     return {**response, "Warnings": await off_loop(query, partial(with_driver_warnings, warnings, job))}
 
 

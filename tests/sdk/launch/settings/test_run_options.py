@@ -22,8 +22,7 @@ from orch.sdk.launch.settings.run_options import RunOptions
 from orch.sdk.launch.settings.run_root import rooted, top_for_download
 from orch.sdk.launch.settings.serve_options import ServeOptions
 from orch.sdk.launch.uploads.libraries import SAVING
-from orch.task.environment import HAS_PACKAGES
-from orch.task.processes.stopping import KILL_SIGNAL
+from orch.task.environment import HAS_PACKAGES, KILL_SIGNAL
 from tests.sdk.scripted_client import ScriptedClient
 from tests.support.cases import cases
 from tests.support.projects import Chunks, git, write
@@ -66,6 +65,7 @@ DEFAULTS = {
     "task.Resources.CPU": 500,
     "task.Env": {"PYTHONUNBUFFERED": "1"},
     "task.Identity.Env": True,
+    "task.KillTimeout": 30 * SECOND,
     "task.Orch.Checkpoint": "local/checkpoint",
     "plan.command": ["true"],
     "plan.python": "{}.{}".format(*sys.version_info),
@@ -96,6 +96,7 @@ DEFAULTS = {
         {"secrets": {"TOKEN": "value"}, "env": {"TOKEN": "plain"}},
         {"task.Env.TOKEN": "${secret.run.TOKEN}", "Orch.Run.OwnsSecrets": True, "task.Secrets.0.Name": "run"},
     ),
+    an_image_with_its_own_stop_signal=({"image": "nginx"}, {"task.KillSignal": "SIGINT"}),
     a_kill_signal=({"kill_signal": "SIGUSR1"}, {"task.KillSignal": "SIGUSR1", f"task.Env.{KILL_SIGNAL}": "SIGUSR1"}),
     packages=({"pip": ["six"]}, {f"task.Env.{HAS_PACKAGES}": "1", "plan.pip": ["six"]}),
     a_gang=(
@@ -134,7 +135,7 @@ DEFAULTS = {
             "task.Orch.Publish": ["model:items/best"],
             "plan.array.outputs": ["best", "out"],
             "plan.array.checkpoint": "state",
-            "plan.stop": ["SIGINT", 5],
+            "plan.stop": ["SIGINT", 30],
             "plan.reuse": None,
             "Orch.Run.Array.ItemDirectories": None,
         },
@@ -186,8 +187,8 @@ def test_a_wrong_setting_registers_no_job(run, space, tmp_path, settings, error,
 
 @cases(
     "settings, stop",
-    a_container=({"image": "python"}, ("SIGTERM", 5)),
-    an_own_signal=({"image": "python", "kill_signal": "usr1"}, ("SIGUSR1", 5)),
+    a_container=({"image": "python"}, ("SIGINT", 30)),
+    an_own_signal=({"image": "python", "kill_signal": "usr1"}, ("SIGUSR1", 30)),
     a_timedelta=({"kill_timeout": timedelta(minutes=2)}, ("SIGINT", 120)),
     days=({"kill_timeout": "1d"}, ("SIGINT", 24 * HOUR / SECOND)),
 )
