@@ -121,12 +121,12 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
         """Whether the run declares no outputs, so that all its new and changed files are outputs."""
         return self.has_only_published or not self.outputs
 
-    def files(self, role: Role) -> list[Entry]:
-        """The tree of a role: what the run wrote there, and what is still as uploaded."""
-        return [*self.written(role), *entries_below(self.unchanged, self._roots(role))]
+    def left_alone(self, role: Role) -> list[Entry]:
+        """What is still as uploaded in a role's tree."""
+        return entries_below(self.unchanged, self._roots(role))
 
     def written(self, role: Role) -> list[Entry]:
-        """The part of `files` that the owner wrote."""
+        """What the owner wrote in a role's tree."""
         if role in (Role.UPLOAD, Role.ITEM):
             return list(self.entries)
         role_of_others = Role.OUTPUTS if self.keeps_all else Role.CHANGES

@@ -62,10 +62,7 @@ def _tree_in(manifest: Manifest, role: Role, decode: Decode) -> Tree:
     def by_name(entries: Iterable[Entry]) -> dict[str, Entry]:
         return {decode(local_path(entry.path)): _with_relative_link(manifest, entry) for entry in entries}
 
-    written = manifest.written(role)
-    paths = {entry.path for entry in written}
-    unchanged = (entry for entry in manifest.files(role) if entry.path not in paths)
-    return Tree(by_name(written), by_name(unchanged), by_name(manifest.deleted(role)))
+    return Tree(by_name(manifest.written(role)), by_name(manifest.left_alone(role)), by_name(manifest.deleted(role)))
 
 
 def _with_relative_link(manifest: Manifest, entry: Entry) -> Entry:

@@ -17,7 +17,8 @@ LARGE = noise(9000).hex()
 
 def stored(runs, role=Role.OUTPUTS):
     record = [record for record in runs.committed if record.part][-1]
-    return runs.files_of(runs.manifest(record).files(role))
+    manifest = runs.manifest(record)
+    return runs.files_of([*manifest.written(role), *manifest.left_alone(role)])
 
 
 @cases(
@@ -40,7 +41,7 @@ def test_the_number_of_files_has_no_limit(runs):
     for number in range(10_001):
         (task.code / str(number)).touch()
     assert task.exit() == ExitResult()
-    assert len(runs.manifest(runs.committed[-1]).files(Role.OUTPUTS)) == 10_001
+    assert len(runs.manifest(runs.committed[-1]).written(Role.OUTPUTS)) == 10_001
 
 
 def test_a_run_that_only_publishes_keeps_its_other_files_as_outputs(runs):
