@@ -59,7 +59,7 @@ class Exchange(asyncio.Protocol):
         self._response = ResponseReader(self._request.method)
         self._over: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._is_writable = asyncio.Event()
-        self._is_chunked = self._keeps_caller = self._is_lost = self._was_reset = False
+        self._is_chunked = self._keeps_caller = self._is_lost = self._was_reset = self._is_paused = False
 
     async def send(self, replica: Replica) -> web.StreamResponse:
         """Run the exchange to its end. Raises: NotSent, Rejection."""
@@ -137,7 +137,8 @@ class Exchange(asyncio.Protocol):
             turn_budget().later(f"chunks of {self._passage.route.path}", lambda: self.data_received(b""))
         elif self._is_lost:
             self._end_at_close()
-        self._pace_reading()
+        if self._is_paused or response.has_more:  # the caller's own pace arrives through `on_flow`
+            self._pace_reading()
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._is_lost, self._was_reset = True, exc is not None
@@ -157,7 +158,8 @@ class Exchange(asyncio.Protocol):
         """Read from the replica only as fast as the caller reads, so that memory stays bounded."""
         if self._program.is_closing():
             return
-        if not self._over.done() and (self._response.has_more or self._caller.writing_paused):
+        self._is_paused = not self._over.done() and (self._response.has_more or self._caller.writing_paused)
+        if self._is_paused:
             self._program.pause_reading()
         else:
             self._program.resume_reading()
