@@ -117,6 +117,7 @@ NAMED: Final = {
     "server/history/test_s3.py::test_a_job_outlasts_an_outage_and_the_servers_budget_until_it_expires": (
         "job outputs -o"
     ),
+    "sdk/test_kept_files.py::test_a_run_keeps_all_but_its_scratch": "run -scratch, shell -scratch",
     "sdk/test_forwarding.py::test_a_shell_has_the_runs_environment_and_ends_its_job": "shell -output",
     "sdk/test_forwarding.py::test_the_command_forwards_until_the_allocation_ends": "alloc port-forward -job",
     "core/operations/multiregion/test_rollouts.py::test_run_status_scale_stop_and_start": (

@@ -62,3 +62,43 @@ def test_a_retried_call_starts_from_the_upload(settings, tmp_path):
 
     job = orch.function(append_rows, retries=1, **settings).submit()
     assert job.result(TIMEOUT) == "row\n"
+    assert downloaded(job, tmp_path) == {"rows": b"row\n"}
+
+
+MODELS = {f"model.item-{index}.pt": b"%d" % index for index in range(3)}
+
+
+def listed_by_the_server(running, job, role="outputs"):
+    return running.cluster.client.get("/v1/tree", job=job.id, role=role).data
+
+
+def test_each_item_of_an_array_keeps_its_model(running, settings, tmp_path):
+    job = orch.run_command("sh", "-c", "printf $ORCH_ARRAY_INDEX > model.pt", array="0-2", max_parallel=1, **settings)
+    assert downloaded(job, tmp_path) == MODELS
+    assert "To download 3 files" in cli(running, tmp_path, "status", job.id).stdout
+
+
+def test_with_a_declared_output_each_item_also_keeps_its_model(running, settings, tmp_path):
+    script = "touch score; printf $ORCH_ARRAY_INDEX > model.pt"
+    job = orch.run_command("sh", "-c", script, array="0-2", max_parallel=1, outputs=["score"], **settings)
+    assert downloaded(job, tmp_path, paths=["model.pt"]) == MODELS
+    assert str(listed_by_the_server(running, job, "changes")).count("model.pt") == 3
+
+
+def test_each_call_of_a_map_keeps_its_model(running, settings, tmp_path):
+    job = orch.function(lambda seed: Path("model.pt").write_text(str(seed)), **settings).map(range(3), max_parallel=1)
+    assert job.results(TIMEOUT) == [1, 1, 1]
+    assert downloaded(job, tmp_path) == MODELS
+    assert str(listed_by_the_server(running, job)).count("model.pt") == 3
+    assert "To download 3 files" in cli(running, tmp_path, "status", job.id).stdout
+
+
+def test_a_map_with_reuse_keeps_the_files_of_its_workers(settings, tmp_path):
+    save = orch.function(lambda seed: Path(f"model-{seed}").write_text("1"), reuse=True, **settings)
+    assert downloaded(save.map(range(2), max_parallel=1), tmp_path) == {"model-0": b"1", "model-1": b"1"}
+
+
+def test_a_kept_worker_keeps_its_files(running, settings, tmp_path):
+    call = orch.function(lambda: Path("model").write_text("1"), keep_warm="1s", **settings).submit()
+    assert call.result(TIMEOUT) == 1
+    assert downloaded(running.cluster.job(call.id), tmp_path) == {"model": b"1"}

@@ -97,7 +97,7 @@ def test_a_result_past_the_quota_waits_for_room_and_is_not_computed_again(runnin
     make = remote(lambda size: print(size) or os.urandom(size)).options(namespace="small", retries=1)
     run = make.map([9000, 30 << 20], max_parallel=1)
     next(line for line in run.logs(follow=True, stderr=True) if "max_stored_bytes" in line)
-    running.cluster.client.put("/v1/namespace", {"Name": "small"})
+    running.cluster.client.put("/v1/namespace", {"Name": "small", "Policy": {"MaxStoredBytes": 0}})
     assert list(map(len, run.results(TIMEOUT))) == [9000, 30 << 20]
     assert list(run.logs(follow=True)) == ["9000", str(30 << 20)]
 

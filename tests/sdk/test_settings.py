@@ -44,6 +44,7 @@ def test_each_field_of_an_orch_block_is_a_keyword_of_its_builder():
 
 REJECTED_BY = {
     "outputs": "endpoint",
+    "scratch": "endpoint",
     "publish": "shell endpoint",
     "checkpoint": "endpoint",
     "resume": "endpoint array",

@@ -188,9 +188,9 @@ def test_the_namespace_of_the_connection_applies_and_its_limit_is_explained(runn
     client.put("/v1/namespace", {"Name": "small", "Policy": {"MaxStoredBytes": 2 << 20}})
     small = orch.Cluster(orch.Client(running.address, token=client.token, namespace="small"))
     run = remote(os.urandom).options(cluster=small).map([1, 3 << 20], max_parallel=1)
-    value, error = small.job(run.id).results(TIMEOUT, return_errors=True)
-    assert len(value) == 1 and "max_stored_bytes" in str(error)
+    assert any("max_stored_bytes" in line for line in small.job(run.id).logs(follow=True, stderr=True))
     assert 0 < client.get("/v1/usage/storage").data["small"] < 2 << 20
+    run.stop()
 
 
 def test_results_in_format_version_2_are_read_and_leave_classes_alone(running):

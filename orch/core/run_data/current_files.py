@@ -6,6 +6,7 @@ import posixpath
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
+from orch.core.run_data.item_manifests import with_worker_names
 from orch.core.run_data.manifest import Manifest, contested, merge
 from orch.model.run_data.data_refs import Publish
 from orch.model.run_data.generations import by_slot, warning_of, with_same_files
@@ -65,7 +66,8 @@ def current_files(
             manifests.append(manifest)
             warning = warning or warning_of(with_same_files(in_slot[0], in_slot))
             mixed.update(contested(ranks))
-    return JobFiles(generations, manifests, warning, frozenset(mixed))
+    # Only the workers of a run have undeclared files in more than one slot.
+    return JobFiles(generations, with_worker_names(manifests), warning, frozenset(mixed))
 
 
 def _is_same_work(manifest: Manifest, earlier: responses.Job, present: responses.Job) -> bool:

@@ -1,11 +1,12 @@
-"""A manifest that has the outputs of several items of an array, each below the item's index."""
+"""A manifest that has the files of several items or calls, each below its index, and their names in one directory."""
 
 from __future__ import annotations
 
 import itertools
 import posixpath
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -46,12 +47,33 @@ def _by_item(manifest: Manifest, prefix: bytes, is_chosen: Callable[[bytes], boo
     return outputs
 
 
+def with_worker_names(workers: Sequence[Manifest]) -> Sequence[Manifest]:
+    """With a name of its own for each version of a file that several workers have written, by the worker's position."""
+    versions = {(entry.path, entry.digest, entry.target) for manifest in workers for entry in manifest.edited}
+    counts = Counter(path for path, _, _ in versions)
+    if len(counts) == len(versions):
+        return workers
+    writers = [manifest for manifest in workers if manifest.edited]
+    own = [(number, entry) for number, files in enumerate(writers) for entry in files.edited if counts[entry.path] > 1]
+    renamed = _renamed(own, b"worker", taken=counts)
+
+    def rename(number: int, entry: Entry) -> Entry:
+        path = renamed.get((number, entry.path))
+        return entry if path is None else replace(entry, path=path, uploaded_digest=b"")
+
+    numbers = itertools.count()
+    return [
+        replace(files, edited=tuple(map(partial(rename, next(numbers)), files.edited))) if files.edited else files
+        for files in workers
+    ]
+
+
 def with_item_names(outputs: Sequence[tuple[int, Entry]]) -> tuple[list[Entry], dict[tuple[int, bytes], bytes]]:
     """The items' entries for one directory, and by item and path the new name of each file that several items wrote.
 
     A link follows its item's file to the new name.
     """
-    renamed = _renamed(outputs)
+    renamed = _renamed(outputs, b"item")
     entries = []
     for item, entry in outputs:
         target = entry.target
@@ -63,19 +85,22 @@ def with_item_names(outputs: Sequence[tuple[int, Entry]]) -> tuple[list[Entry], 
     return entries, renamed
 
 
-def _renamed(outputs: Sequence[tuple[int, Entry]]) -> dict[tuple[int, bytes], bytes]:
+def _renamed(
+    outputs: Sequence[tuple[int, Entry]], writer: bytes, taken: Iterable[bytes] = ()
+) -> dict[tuple[int, bytes], bytes]:
     writers = Counter(entry.path for _, entry in outputs)
     directories = ancestors(writers)
-    taken = {*writers, *directories}
+    used = {*writers, *directories, *taken}
     renamed = {}
-    for item, entry in outputs:
+    for index, entry in outputs:
         if entry.kind is not Kind.DIRECTORY and (writers[entry.path] > 1 or entry.path in directories):
-            renamed[item, entry.path] = next(free for free in _candidates(entry.path, item) if free not in taken)
-            taken.add(renamed[item, entry.path])
+            candidates = _candidates(entry.path, b"%s-%d" % (writer, index))
+            renamed[index, entry.path] = next(free for free in candidates if free not in used)
+            used.add(renamed[index, entry.path])
     return renamed
 
 
-def _candidates(path: bytes, index: int) -> Iterator[bytes]:
+def _candidates(path: bytes, label: bytes) -> Iterator[bytes]:
     stem, extension = posixpath.splitext(path)
-    yield b"%s.item-%d%s" % (stem, index, extension)
-    yield from (b"%s.item-%d-%d%s" % (stem, index, number, extension) for number in itertools.count(2))
+    yield b"%s.%s%s" % (stem, label, extension)
+    yield from (b"%s.%s-%d%s" % (stem, label, number, extension) for number in itertools.count(2))

@@ -70,6 +70,11 @@ def has_items(job: Job) -> bool:
             assert_never(kind)
 
 
+def has_item_files(job: Job) -> bool:
+    """Whether the outcomes of the job's items or calls may name files."""
+    return has_items(job) and not keeps_worker(job)
+
+
 def may_be_silent(kind: Kind) -> bool:
     """Whether a lack of output says nothing about the run. Workers keep their items' output to themselves."""
     match kind:

@@ -1,10 +1,12 @@
-"""The files of an array's items, as one tree."""
+"""The files of an array's items or of a map's calls, as trees."""
 
 from __future__ import annotations
 
 import math
+import os
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from operator import attrgetter
 from typing import Final, NamedTuple, final
 
 from msgspec.structs import replace
@@ -12,25 +14,27 @@ from msgspec.structs import replace
 from orch.common.run_data.remote import Remote
 from orch.common.run_data.transfer import read_content, read_generation
 from orch.core.run_data import manifest as manifests
-from orch.core.run_data.item_manifests import outputs_by_item, with_item_names
+from orch.core.run_data.item_manifests import changes_by_item, outputs_by_item, with_item_names
 from orch.core.run_data.manifest import Entry, Manifest, Role
 from orch.core.run_data.stored_trees import Tree, tree_of
-from orch.core.run_data.tree import ancestors
+from orch.core.run_data.tree import ancestors, is_within
 from orch.formats.run_data.listed_blocks import ListedBlocks
 from orch.model.errors import NotFound
 from orch.model.responses.job_blocks import ArrayRun
 from orch.model.run_data.stored import Generation, JobKey
-from orch.model.runs.item_records import INTERRUPTED
+from orch.model.runs.calls import Outcome
+from orch.model.runs.item_records import INTERRUPTED, decode_head, files_of
 from orch.sdk.client.sync_client import Client
 from orch.sdk.function.results import OutcomeReader
 from orch.sdk.launch.downloads.checkout import decoded
+from orch.sdk.launch.retries import patiently
 from orch.sdk.launch.transfers import listed, shown
 
 _CODE: Final = b"local/code/"
 
 
 class _Output(NamedTuple):
-    """One output file of an array's item.
+    """One file of an item.
 
     The entry's path is from the working directory. `is_listed`: the item has a listing, and no manifest.
     """
@@ -42,7 +46,10 @@ class _Output(NamedTuple):
 
 @final
 class ItemOutputs:
-    """What the items wrote, under names that fit into one directory. Raises: OrchError."""
+    """What the items wrote, under names that fit into one directory. A map is an array without declared outputs.
+
+    `published` are the paths that the array publishes. Raises: OrchError.
+    """
 
     def __init__(
         self,
@@ -52,14 +59,17 @@ class ItemOutputs:
         generations: Sequence[Generation],
         array: ArrayRun,
         item_directories: bool,
+        published: Sequence[str] = (),
     ) -> None:
         self._reader = OutcomeReader(client, *job, math.inf)
         self._remote = remote
         self.declared = array.get("Outputs") or []
-        self._items = self._reader.items()
         self.blocks = ListedBlocks(self._reader.contents)
-        outputs = list(self._finished())
-        interrupted = self._interrupted(generations) if len(self._items) < array["Items"] else []
+        self.not_stored: list[str] = []
+        """The other files for which the store had no room."""
+        self._indexes: set[int] = set()
+        outputs, changes = self._finished()
+        interrupted = self._interrupted(generations) if len(self._indexes) < array["Items"] else []
         self._interrupted_items = sorted({output.item for output in interrupted})
         outputs += interrupted
         paths = {output.entry.path for output in outputs}
@@ -68,7 +78,12 @@ class ItemOutputs:
         self._has_directories = item_directories or bool(array.get("ItemDirectories"))
         entries = self._renamed(outputs)
         self.tree = _checked_tree(entries)
-        pairs = list(zip(outputs, entries, strict=True))
+        roots = [os.fsencode(path) for path in published]
+        changes = [change for change in changes if not is_within(change.entry.path, roots)]
+        changed_entries = self._renamed(changes)
+        self.changes = _checked_tree(changed_entries)
+        """The files outside the declared outputs."""
+        pairs = list(zip((*outputs, *changes), (*entries, *changed_entries), strict=True))
         self.written_as = {
             decoded(new.path): decoded(old.entry.path) for old, new in pairs if new.path != old.entry.path
         }
@@ -90,18 +105,40 @@ class ItemOutputs:
         if self._unwritten:
             yield f"Warning: no item has written the output {listed(self._unwritten)}"
 
-    def _finished(self) -> Iterator[_Output]:
-        contents = self._reader.contents
-        by_blob: dict[str, dict[int, list[Entry]]] = {}
-        for item in self._items:
-            if not (blob := item._head.manifest):
-                entries = self.blocks.entries(item._head, self.declared)
-                yield from (_Output(item.index, entry, is_listed=True) for entry in entries)
-                continue
-            if blob not in by_blob:
-                manifest = manifests.decode(b"".join(read_content(self._remote, contents.locate(blob))))
-                by_blob[blob] = outputs_by_item(manifest, self.declared)
-            yield from (_Output(item.index, entry) for entry in by_blob[blob].pop(item.index, ()))
+    def _outcomes(self) -> Iterator[Outcome]:
+        seen = set()
+        has_more = True
+        while has_more:
+            for outcome in patiently(lambda: self._reader.read(0)):
+                if outcome.call not in seen:
+                    seen.add(outcome.call)
+                    yield outcome
+            has_more = self._reader.page.has_more
+
+    def _finished(self) -> tuple[list[_Output], list[_Output]]:
+        """The outputs and the other files of the items that have an outcome, by index."""
+        outputs: list[_Output] = []
+        by_blob: dict[str, list[int]] = {}
+        for outcome in self._outcomes():
+            try:
+                index, blob = files_of(outcome)
+            except ValueError:
+                raise self._reader.contents.damaged() from None
+            self._indexes.add(index)
+            if blob:
+                by_blob.setdefault(blob, []).append(index)
+            elif outcome.item_index is not None:
+                entries = self.blocks.entries(decode_head(outcome.head), self.declared)
+                outputs += (_Output(index, entry, is_listed=True) for entry in entries)
+        changes: list[_Output] = []
+        for blob, indexes in by_blob.items():
+            manifest = manifests.decode(b"".join(read_content(self._remote, self._reader.contents.locate(blob))))
+            for split, files in ((outputs_by_item, outputs), (changes_by_item, changes)):
+                by_item = split(manifest, self.declared)
+                files += (_Output(index, entry) for index in indexes for entry in by_item.get(index, ()))
+            for index_text, _, name in (decoded(path).partition("/") for path in manifest.not_stored.paths):
+                self.not_stored.append(f"{name} (item {index_text})")
+        return sorted(outputs, key=attrgetter("item")), sorted(changes, key=attrgetter("item"))
 
     def _interrupted(self, generations: Sequence[Generation]) -> list[_Output]:
         """What the items without an outcome had written when their workers ended."""
@@ -109,7 +146,7 @@ class ItemOutputs:
         for generation in reversed(generations):
             with suppress(NotFound):  # a running item has replaced the generation
                 newest |= outputs_by_item(read_generation(self._remote, generation), self.declared, INTERRUPTED + b"/")
-        indexes = sorted(newest.keys() - {item.index for item in self._items})
+        indexes = sorted(newest.keys() - self._indexes)
         return [_Output(index, entry) for index in indexes for entry in newest[index]]
 
     def _renamed(self, outputs: Sequence[_Output]) -> list[Entry]:

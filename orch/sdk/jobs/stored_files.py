@@ -17,6 +17,7 @@ from orch.core.run_data.current_files import JobFiles, chosen_files, current_fil
 from orch.core.run_data.manifest import Entry, Kind, Role, local_path
 from orch.core.run_data.stored_trees import PathIndex, Tree, is_at_or_below, normal_path, overlay, tree_of
 from orch.model.errors import BadRequest, DataLost, Forbidden, NotFound, OrchError
+from orch.model.run_data.data_refs import ITEMS, Publish
 from orch.model.run_data.generations import StoredGeneration, find_generation
 from orch.model.run_data.owners import JobOwner
 from orch.model.run_data.stored import JobKey
@@ -32,6 +33,7 @@ from orch.task import mlflow_stores
 from orch.task.pasting import shell_command
 
 if TYPE_CHECKING:
+    from orch.model.responses import Job
     from orch.model.responses.job_blocks import Run
     from orch.sdk.array.item_outputs import ItemOutputs
 
@@ -143,26 +145,37 @@ class _Stored:
         return patiently(step, time.monotonic() + self._outage_seconds)
 
     @cached_property
-    def _run(self) -> Run:
-        """Empty for a job that is no run, and for a token that may read only the job's files."""
+    def _document(self) -> Job | None:
+        """None for a token that may read only the job's files."""
         request = api.get_job(self._job[1], namespace=self._job[0] or None, history=True)
         with suppress(Forbidden, NotFound):
-            return run_of(self._patiently(lambda: request.send(self._client)))
-        return {}
+            return self._patiently(lambda: request.send(self._client))
+        return None
+
+    @cached_property
+    def _run(self) -> Run:
+        """Empty for a job that is no run, or is unknown."""
+        return {} if self._document is None else run_of(self._document)
 
     @cached_property
     def _items(self) -> ItemOutputs | None:
-        """None if the wanted files are not those of items."""
+        """None if the wanted files are not those of an array's items or of a map's calls."""
         wanted = self._wanted
-        array = None if wanted.kind == "checkpoint" or wanted.generation else self._run.get("Array")
-        if array is None or not array.get("Outputs"):
+        array = self._run.get("Array")
+        if (function := self._run.get("Function")) and function["Calls"] > 1:
+            array = {"Items": function["Calls"]}
+        if array is None or self._document is None or wanted.kind == "checkpoint" or wanted.generation:
             if wanted.item_directories:
-                raise BadRequest("item directories apply only to the outputs of an array")
+                raise BadRequest("item directories apply only to the outputs of an array or a map")
             return None
-        from orch.sdk.array.item_outputs import ItemOutputs  # only arrays need the call log
+        from orch.sdk.array.item_outputs import ItemOutputs  # only these runs need the call log
 
+        tasks = (task for group in self._document["TaskGroups"] for task in group["Tasks"])
+        texts = (text for task in tasks for text in (task.get("Orch") or {}).get("Publish") or ())
+        published = [normal_path(Publish.parse(text).path).removeprefix(ITEMS) for text in texts]
+        generations = self._data.generations
         return ItemOutputs(
-            self._client, self._job, self._remote, self._data.generations, array, wanted.item_directories
+            self._client, self._job, self._remote, generations, array, wanted.item_directories, published
         )
 
     @cached_property
@@ -171,13 +184,17 @@ class _Stored:
         outputs, changes = (tree_of(self._files.manifests, role, decoded) for role in (Role.OUTPUTS, Role.CHANGES))
         if (items := self._items) is None:
             return {Role.OUTPUTS: outputs, Role.CHANGES: changes}
-        # An interrupted item leaves its outputs in the worker's directory, but those are the item's.
-        of_workers = _outside(overlay([outputs, changes]), items.declared)
-        return {Role.OUTPUTS: items.tree, Role.CHANGES: of_workers}
+        of_workers = overlay([outputs, changes])  # with `reuse`, undeclared files belong to no item
+        if not items.declared:
+            return {Role.OUTPUTS: overlay([of_workers, items.tree]), Role.CHANGES: Tree()}
+        # A node of 0.6.0 has also stored the outputs that an interrupted item left in the worker's directory.
+        return {Role.OUTPUTS: items.tree, Role.CHANGES: overlay([_outside(of_workers, items.declared), items.changes])}
 
     @cached_property
     def _has_declared_outputs(self) -> bool:
-        return self._items is not None or not all(manifest.keeps_all for manifest in self._files.manifests)
+        if self._items is not None:
+            return bool(self._items.declared)
+        return not all(manifest.keeps_all for manifest in self._files.manifests)
 
     def _tree(self, kind: FileKind) -> Tree:
         if kind == "outputs":
@@ -258,7 +275,8 @@ class _Stored:
     @cached_property
     def _not_stored(self) -> list[str]:
         paths = (path for manifest in self._files.manifests for path in manifest.not_stored.paths)
-        return list(dict.fromkeys(decoded(local_path(path)) for path in paths))
+        of_items = self._items.not_stored if self._items else []
+        return [*dict.fromkeys(decoded(local_path(path)) for path in paths), *of_items]
 
     def note(self, taken: FileKind | None, besides: Sequence[str] = ()) -> str:
         """Names the files outside the declared outputs and the checkpoint that are not among those `taken`."""

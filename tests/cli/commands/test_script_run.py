@@ -117,7 +117,7 @@ def test_an_array_has_the_highest_exit_code_and_can_be_retried(member, monkeypat
 
 def test_an_array_without_a_failure_publishes_and_names_its_other_files(member):
     ran = member(f"run {SMALL} -array 0-0 -publish parts:out sh -c 'mkdir -p out; echo > out/a; touch stray'")
-    assert "out/a" not in ran.err
+    assert "stray" in ran.err and "out/a" not in ran.err
     assert "Published parts@1" in ran.err and "job retry" not in ran.err
 
 

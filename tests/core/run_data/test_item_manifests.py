@@ -1,6 +1,6 @@
 """The outputs of an array's items in one directory."""
 
-from orch.core.run_data.item_manifests import outputs_by_item, with_item_names
+from orch.core.run_data.item_manifests import outputs_by_item, with_item_names, with_worker_names
 from orch.core.run_data.manifest import Entry, Kind, Manifest
 
 
@@ -26,3 +26,15 @@ def test_a_new_name_avoids_an_implied_directory_and_a_link_follows_only_its_own_
     link = Entry(b"last", Kind.SYMLINK, target=b"a")
     entries, _ = with_item_names([(1, Entry(b"a")), (2, Entry(b"a")), (3, Entry(b"a.item-1/x")), (3, link)])
     assert entries == [Entry(b"a.item-1-2"), Entry(b"a.item-2"), Entry(b"a.item-1/x"), link]
+
+
+def test_each_version_of_a_file_that_several_workers_wrote_has_its_own_name():
+    def worker(rows):
+        return Manifest(edited=(Entry(b"base", digest=b"same"), Entry(b"rows.csv", digest=rows)))
+
+    named = with_worker_names([worker(b"1"), Manifest(), worker(b"2")])
+    assert [[entry.path for entry in files.edited] for files in named] == [
+        [b"base", b"rows.worker-0.csv"],
+        [],
+        [b"base", b"rows.worker-1.csv"],
+    ]

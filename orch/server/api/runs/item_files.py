@@ -1,4 +1,4 @@
-"""The output files of an array's items. A server keeps its place in the call log between two requests."""
+"""The files of an array's items or a map's calls. A server keeps its place in the call log between two requests."""
 
 from __future__ import annotations
 
@@ -13,16 +13,17 @@ from typing import Final, final
 from orch.common.protocols import to_server
 from orch.common.protocols.messages import CallRequest
 from orch.core.run_data import manifest as manifests
-from orch.core.run_data.item_manifests import outputs_by_item
-from orch.core.run_data.manifest import Entry
+from orch.core.run_data.item_manifests import changes_by_item, outputs_by_item
+from orch.core.run_data.manifest import Entry, Role
 from orch.core.state.run_data import stored
 from orch.formats.run_data import served_listings
 from orch.model.errors import BadRequest
 from orch.model.jobs.job import DEAD, Job
 from orch.model.run_data.stored import Owner
 from orch.model.runs.arrays import holds_items
-from orch.model.runs.item_records import Head, damaged, decode_head
-from orch.model.runs.kinds import array_outputs, round_of
+from orch.model.runs.calls import Outcome
+from orch.model.runs.item_records import damaged, decode_head, files_of
+from orch.model.runs.kinds import array_outputs, is_array, round_of
 from orch.model.runs.summary import Outputs
 from orch.server.api.http.callers import on_thread, rest
 from orch.server.api.runs.failures import READ_SECONDS
@@ -39,7 +40,8 @@ MAX_TREE_FILES: Final = 250_000
 class _Reader:
     """The totals of the items that were read so far, and the files of the first of them."""
 
-    def __init__(self, max_files: int = MAX_LISTED, only_item: int | None = None) -> None:
+    def __init__(self, max_files: int = MAX_LISTED, only_item: int | None = None, role: Role = Role.OUTPUTS) -> None:
+        self.role = role
         self.max_files = max_files
         self.only_item = only_item
         self.cursor = ""
@@ -66,10 +68,16 @@ def _owner(job: Job) -> Owner:
     return job.namespace, job.id, job.create_index
 
 
-async def _files_of(server: Server, job: Job, head: Head, reader: _Reader) -> list[TreeFile]:
+async def _files_of(server: Server, job: Job, outcome: Outcome, reader: _Reader) -> list[TreeFile]:
     """Raises: OrchError, ValueError."""
     declared = array_outputs(job)
-    if not head.manifest:
+    index, blob = files_of(outcome)
+    if reader.only_item not in (None, index):
+        return []
+    if not blob:
+        if outcome.item_index is None or reader.role is Role.CHANGES:
+            return []
+        head = decode_head(outcome.head)
         check_size(head.listing_bytes)
         files = await served_listings.files(server, job, head, declared)
         return [
@@ -77,9 +85,9 @@ async def _files_of(server: Server, job: Job, head: Head, reader: _Reader) -> li
             for row, span in files
             if row.kind != "directory"
         ]
-    if reader.manifest[0] != head.manifest:
+    if reader.manifest[0] != blob:
         await server.run_data.catch_up()
-        record = server.run_data.record(_owner(job), head.manifest) if holds_items(head.manifest) else None
+        record = server.run_data.record(_owner(job), blob) if holds_items(blob) else None
         if record is None:
             raise damaged(job.id)
         check_size(record.content.size)
@@ -90,10 +98,10 @@ async def _files_of(server: Server, job: Job, head: Head, reader: _Reader) -> li
             manifest = manifests.decode(data)
             if not set(sizes).issuperset(manifests.chunks_of(manifest.entries)):  # a task wrote this blob
                 raise damaged(job.id)
-            return outputs_by_item(manifest, declared)
+            return (changes_by_item if reader.role is Role.CHANGES else outputs_by_item)(manifest, declared)
 
-        reader.manifest = (head.manifest, await on_thread(parse))
-    return list(files_among(reader.manifest[1].pop(head.item, ()), head.item))
+        reader.manifest = (blob, await on_thread(parse))
+    return list(files_among(reader.manifest[1].pop(index, ()), index))
 
 
 async def _read(server: Server, job: Job, reader: _Reader, seconds: float) -> None:
@@ -110,9 +118,7 @@ async def _read(server: Server, job: Job, reader: _Reader, seconds: float) -> No
                 if time.monotonic() > deadline:
                     return
                 try:
-                    head = decode_head(outcome.head)
-                    if reader.only_item in (None, head.item):
-                        reader.add(await _files_of(server, job, head, reader))
+                    reader.add(await _files_of(server, job, outcome, reader))
                 except ValueError:
                     raise damaged(job.id) from None
                 reader.calls.add(outcome.call)
@@ -124,6 +130,9 @@ async def _read(server: Server, job: Job, reader: _Reader, seconds: float) -> No
 async def item_outputs(server: Server, job: Job) -> Outputs | None:
     """None if the servers have no files of the items. Nothing is recalled from the archive. Raises: OrchError."""
     records = stored.item_records(server.state(), _owner(job))
+    if not is_array(job):  # most maps write no files, and their outcomes need not be read
+        blobs = (record for record in server.state().data_records(_owner(job)) if holds_items(record.name))
+        records = [record for record in blobs if record.file_bytes]
     if not records:
         return None
     reader = server.api_state.of(_Readers).setdefault((_owner(job), round_of(job)), _Reader())
@@ -140,9 +149,9 @@ async def item_outputs(server: Server, job: Job) -> Outputs | None:
     )
 
 
-async def tree_of_items(server: Server, job: Job, item: int | None) -> ServedTree:
+async def tree_of_items(server: Server, job: Job, item: int | None, role: Role) -> ServedTree:
     """The files of one finished item, or of all. Raises: OrchError."""
-    reader = _Reader(MAX_TREE_FILES, item)
+    reader = _Reader(MAX_TREE_FILES, item, role)
     await _read(server, job, reader, math.inf)
     if reader.file_count > MAX_TREE_FILES:
         raise BadRequest("the items have too many files for one list: add item=INDEX, or use `orch job outputs`")

@@ -16,7 +16,7 @@ from orch.core.state.workloads.job_history import collected_job
 from orch.model.errors import NotFound
 from orch.model.run_data.generations import find_generation
 from orch.model.run_data.stored import DataRecord, Generation, JobKey
-from orch.model.runs.kinds import array_outputs
+from orch.model.runs.kinds import has_item_files
 from orch.server.api.runs import item_files
 from orch.server.api.runs.files import read_job_files
 from orch.server.api.runs.served_trees import ServedTree, TreeFile, files_among, json_name
@@ -35,10 +35,11 @@ async def job_tree(
     space = stored.space_of(server.state(), key[0])
     if role is Role.UPLOAD:
         return ServedTree(space, ()) if data.input is None else _upload(server, data.input)
-    if role in (Role.OUTPUTS, Role.ITEM) and not generation:
+    if role is not Role.CHECKPOINT and not generation:
         job = (await find_job(server, key)).job
-        if array_outputs(job):
-            return await item_files.tree_of_items(server, job, item)
+        # With `reuse`, only declared outputs are files of items. The generations of the workers have the others.
+        if has_item_files(job) and (of_items := await item_files.tree_of_items(server, job, item, role)).files:
+            return of_items
     if role is Role.ITEM or item is not None:
         return ServedTree(space, ())
     chosen = find_generation([*data.generations, data.resume], generation, key[1]) if generation else None

@@ -13,7 +13,7 @@ from orch.model.jobs.job import DEAD, Job
 from orch.model.jobs.job_history import FinalRecord
 from orch.model.run_data.stored import JobKey, Owner
 from orch.model.runs.calls import OutcomePage
-from orch.model.runs.kinds import array_outputs, has_calls, has_items, has_result, is_array
+from orch.model.runs.kinds import array_outputs, has_calls, has_item_files, has_items, has_result, is_array
 from orch.model.runs.summary import Calls, Checkpoint, Outputs, RunSummary, Times
 from orch.server.api.http.history import last_state
 from orch.server.api.http.permissions import may_read_upload
@@ -71,8 +71,10 @@ async def calls_of(server: Server, run: Run) -> Calls | None:
 
 
 async def _files(server: Server, query: Query, run: Run) -> tuple[Checkpoint | None, Outputs | None]:
+    if has_item_files(run.job) and (outputs := await item_files.item_outputs(server, run.job)):
+        return None, outputs
     if array_outputs(run.job):
-        return None, await item_files.item_outputs(server, run.job)
+        return None, None
     return await files.stored_files(server, run.owner, sees_upload=may_read_upload(query))
 
 
