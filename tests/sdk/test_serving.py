@@ -225,7 +225,8 @@ def test_a_failed_release_names_a_cause_that_no_task_event_has(follow):
             allocs=[replica(None)],
             Orch={"Endpoint": {"MinReplicas": 1, "Check": "", "Port": 8000}, **run_blocks.endpoint("new")},
         ),
-        "Waiting for replica replica1 to respond on port 8000; its log ends with: stderr of replica1",
+        "Waiting for replica replica1 to respond to / without a server error on port 8000; "
+        "its log ends with: stderr of replica1",
     ),
     a_check=(
         state(allocs=[replica(None), old_replica()]),

@@ -19,6 +19,12 @@ FAILURES: Final = 3
 """A ready program counts as not ready after so many failed checks in a row, so that one lost check changes nothing."""
 SILENT_SECONDS = 25.0
 """A ready program counts as not ready this long after its last pass. The ingresses know within the promised 30 s."""
+NOT_IMPLEMENTED: Final = 501
+
+
+def is_server_error(status: int) -> bool:
+    """Whether the status says that the program is broken or still loading. 501 only says that it lacks the method."""
+    return status >= 500 and status != NOT_IMPLEMENTED
 
 
 class Probe(Enum):
@@ -27,7 +33,7 @@ class Probe(Enum):
     CHECK_PATH = auto()
     """`GET` of the endpoint's check path, which needs a status below 400."""
     OPTIONS = auto()
-    """`OPTIONS /`, to which any response passes."""
+    """`OPTIONS /`, which fails at a server error. A program that does not implement the method gets `GET /`."""
     EMPTY_CONNECTION = auto()
     """A connection that ends without a byte. A running program closes its side, and has no request to log or count."""
 

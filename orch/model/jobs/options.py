@@ -110,7 +110,7 @@ class Endpoint(JobBlock):
         setting=Setting("Port that the program listens on. Default: the port in $PORT.", "port port"),
     )
     check: str = about(
-        "Path that responds with a status below 400 once the program is ready. Unset: any response suffices.",
+        "Path that responds with a status below 400 once the program is ready. Unset: `/` must give no server error.",
         replaces_tasks=True,
         setting=Setting(
             "Path that responds with a status below 400 once the program is ready, such as /health.", "check path"

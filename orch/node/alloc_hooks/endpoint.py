@@ -174,7 +174,11 @@ class EndpointHook(AllocHook):
     def _problem(self) -> str:
         """What a program that is not ready has failed to do."""
         port = program_port(self._endpoint, self.context.alloc)
-        missing = f"passed the check {self._endpoint.check}" if self._endpoint.check else "responded"
+        missing = (
+            f"passed the check {self._endpoint.check}"
+            if self._endpoint.check
+            else "responded to / without a server error"
+        )
         return f"The program has not {missing} on port {port}"
 
     def postrun(self) -> None:

@@ -175,7 +175,7 @@ def _block(job: responses.Job) -> Any:
 
 def _readiness(job: responses.Job) -> str:
     block = _block(job)
-    action = f"pass the check {block['Check']}" if block["Check"] else "respond"
+    action = f"pass the check {block['Check']}" if block["Check"] else "respond to / without a server error"
     return f"{action} on port {block['Port'] or '$PORT'}"
 
 

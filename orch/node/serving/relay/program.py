@@ -11,12 +11,14 @@ from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
 from typing import Final, final
 
-from orch.core.serving.health import CHECK_INTERVAL, CHECK_TIMEOUT, Health, Probe
+from orch.core.serving.health import CHECK_INTERVAL, CHECK_TIMEOUT, NOT_IMPLEMENTED, Health, Probe, is_server_error
 
 FASTEST_POLL: Final = 0.02
 SLOWEST_POLL: Final = 0.25
 CONNECT_RETRY: Final = 0.05
+GET_TIMEOUT: Final = 2.0
 MAX_REDIRECTS: Final = 5
+_STATUS: Final = re.compile(rb"HTTP/\S+ +(\d{3})")
 _REDIRECT: Final = re.compile(rb"(?is)HTTP/1\.\d 3\d\d.*?\r\nlocation: *(?:http://localhost)?(/(?!/)[!-~]*)")
 _PASSING: Final = re.compile(rb"HTTP/1\.\d [23]\d\d")
 
@@ -126,7 +128,10 @@ class Program:
             await _wait_for_close(connection)
             return True
         if probe is Probe.OPTIONS:
-            return (await _response_head(connection, b"OPTIONS", b"/")).startswith(b"HTTP/")
+            status = _status_of(await _response_head(connection, b"OPTIONS", b"/"))
+            if status == NOT_IMPLEMENTED:
+                return not await self._fails_get()
+            return status != 0 and not is_server_error(status)
         head = await _response_head(connection, b"GET", self._check.encode())
         for _ in range(MAX_REDIRECTS - 1):
             redirect = _REDIRECT.match(head)
@@ -135,6 +140,22 @@ class Program:
                 break
             head = await _response_head(following, b"GET", redirect[1])
         return bool(_PASSING.match(head)) and not _REDIRECT.match(head)
+
+    async def _fails_get(self) -> bool:
+        """Whether `GET /` gives a server error. The path may be slow or mean nothing, so no response is no failure."""
+        connection = await self._dial()
+        if connection is None:
+            return True
+        with suppress(OSError, EOFError, asyncio.LimitOverrunError):
+            async with asyncio.timeout(GET_TIMEOUT):
+                return is_server_error(_status_of(await _response_head(connection, b"GET", b"/")))
+        return False
+
+
+def _status_of(head: bytes) -> int:
+    """0 for a response that is not HTTP."""
+    line = _STATUS.match(head)
+    return int(line[1]) if line else 0
 
 
 async def _connect(connection: socket.socket, address: tuple[str, int]) -> None:

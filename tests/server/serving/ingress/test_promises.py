@@ -120,6 +120,33 @@ async def test_a_ready_program_without_a_check_sees_no_further_request(rig, quic
     assert program.methods[:6] == ["OPTIONS", "", "", "", "", ""]
 
 
+@pytest.mark.parametrize(
+    ("options", "get", "is_ready"),
+    [
+        *((status, 200, False) for status in (500, 502, 503)),
+        *((501, status, False) for status in (500, 503)),
+        *((501, status, True) for status in (200, 404, 501, None)),
+        (405, 503, True),
+    ],
+)
+async def test_a_program_without_a_check_is_not_ready_while_it_gives_server_errors(rig, options, get, is_ready):
+    statuses, probes = {b"OPTIONS": options, b"GET": get}, []
+
+    async def respond(reader, writer):
+        probes.append((await reader.read(1 << 16)).partition(b" ")[0])
+        if status := statuses.get(probes[-1]):
+            writer.write(b"HTTP/1.0 %d \r\n\r\n" % status)
+        writer.close()
+
+    program = await asyncio.start_server(respond, "127.0.0.1")
+    rig.stack.callback(program.close)
+    endpoint = rig.route(await rig.relay(program.sockets[0].getsockname()[1]))
+    await until(lambda: endpoint.dispatcher.ready or probes.count(b"OPTIONS") > 2)
+    assert bool(endpoint.dispatcher.ready) == is_ready
+    statuses[b"OPTIONS"] = 204
+    await until(lambda: endpoint.dispatcher.ready)
+
+
 async def test_a_program_that_leaves_empty_connections_open_stays_ready(rig, quick_checks, monkeypatch):
     monkeypatch.setattr("orch.node.serving.relay.program.CHECK_TIMEOUT", 0.2)
     await served(rig, program := OneThread(closes_empty=False))
