@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from itertools import pairwise
 
 from orch.core.state.snapshot import Snapshot
 from orch.model.allocs.alloc import UNKNOWN, Allocation
@@ -13,7 +14,13 @@ from orch.model.errors import UserError
 from orch.model.jobs.history import ScalingHistory
 from orch.model.jobs.job import Job
 from orch.model.jobs.policies import ReschedulePolicy
-from orch.model.jobs.releases import differ_only_in_counts, differ_only_in_range, has_same_content, releases_of
+from orch.model.jobs.releases import (
+    differ_only_in_counts,
+    differ_only_in_range,
+    has_same_content,
+    releases_of,
+    with_range_of,
+)
 from orch.model.scheduling import evaluation as evals
 from orch.model.scheduling.deployment import (
     FAILED,
@@ -177,7 +184,7 @@ def rollback(snapshot: Snapshot, deployment: Deployment, because: str) -> tuple[
     if differ_only_in_range(stable, versions[0]):  # a range makes no replica sick, and may allow its substitute
         return None, f"{problem} as only the number of replicas differs"
     if stable.endpoint is not None:  # the count follows the load, and is never reverted
-        back = with_count(stable, versions[0].task_groups[0].count)
+        back = with_count(_with_scaled_range(stable, versions), versions[0].task_groups[0].count)
     else:
         history = snapshot.scaling_events(deployment.namespace, deployment.job_id)
         back = _with_counts(stable, _scaled_counts(stable, versions, history))
@@ -193,6 +200,14 @@ def rollback(snapshot: Snapshot, deployment: Deployment, because: str) -> tuple[
 def _retries_rejected(stable: Job, current: Job) -> bool:
     """Whether a revert to the version would bring back a group's failed content."""
     return not all(has_same_content(stable, current, name) for name in stable.rejected_groups)
+
+
+def _with_scaled_range(stable: Job, versions: Sequence[Job]) -> Job:
+    """The stable endpoint with the last range that was set since by itself, and not as part of a release."""
+    for newer, older in pairwise(versions):
+        if newer.version > stable.version and differ_only_in_range(newer, older):
+            return with_range_of(stable, newer)
+    return stable
 
 
 def _scaled_counts(stable: Job, versions: Sequence[Job], history: ScalingHistory | None) -> dict[str, int]:

@@ -125,13 +125,16 @@ def differ_only_in_counts(job: Job, other: Job) -> bool:
 
 def differ_only_in_range(job: Job, other: Job) -> bool:
     """Whether both versions are endpoints with different ranges, and equal apart from those and their counts."""
+    scaled = with_range_of(job, other)
+    return scaled.endpoint != job.endpoint and differ_only_in_counts(scaled, other)
+
+
+def with_range_of(job: Job, other: Job) -> Job:
+    """The job with the other version's range of replicas, if both are endpoints."""
     if job.orch is None or job.endpoint is None or other.endpoint is None:
-        return False
-    least, most = other.endpoint.min_replicas, other.endpoint.max_replicas
-    if (job.endpoint.min_replicas, job.endpoint.max_replicas) == (least, most):
-        return False
-    scaled = job.orch.changed(endpoint=job.endpoint.changed(min_replicas=least, max_replicas=most))
-    return differ_only_in_counts(job.changed(orch=scaled), other)
+        return job
+    scaled = job.endpoint.changed(min_replicas=other.endpoint.min_replicas, max_replicas=other.endpoint.max_replicas)
+    return job.changed(orch=job.orch.changed(endpoint=scaled))
 
 
 def is_same_rollout(job: Job, other: Job) -> bool:

@@ -274,3 +274,23 @@ def test_a_revert_uses_the_versions_and_the_scalings_of_its_own_namespace():
     state = state_of(Namespace(name="team"), *own, scaled, bad(0), scalings((5, 12)))
     back, _ = rollout.rollback(state, replace(deployment(job_version=1), namespace="team"), "Failed")
     assert (back.namespace, back.task_groups[0].count) == ("team", 6)
+
+
+SERVES = endpoint(0, replicas=(0, 3), stable=True)
+
+
+@cases(
+    "rows, expected",
+    scaling_before_the_release=([endpoint(1, 2, replicas=(2, 5)), endpoint(2, 2, "bad", replicas=(2, 5))], (2, 5)),
+    scaling_during_the_release=(
+        [endpoint(1, 1, "bad", replicas=(0, 3)), endpoint(2, 2, "bad", replicas=(2, 5))],
+        (2, 5),
+    ),
+    release_with_another_range=([endpoint(1, 2, "bad", replicas=(2, 5))], (0, 3)),
+    scaling_and_such_a_release=([endpoint(1, 2, replicas=(2, 5)), endpoint(2, 1, "bad", replicas=(1, 1))], (2, 5)),
+)
+def test_range_of_a_revert_after(rows, expected):
+    back, _ = rollout.rollback(state_of(SERVES, *rows), deployment(job_version=len(rows)), "Failed")
+    assert (back.endpoint.min_replicas, back.endpoint.max_replicas) == expected
+    assert back.task_groups[0].tasks == SERVES.task_groups[0].tasks
+    assert back.task_groups[0].count == 2
