@@ -41,6 +41,8 @@ def document(kind: str, number: int, count: int) -> dict[str, Any]:
     job = {"ID": job_id, "Namespace": NAMESPACE, "Type": TYPES.get(kind, "service"), "TaskGroups": [group]}
     if kind in ("service", "canary", "web", "template"):
         job["Update"] = {"MaxParallel": 2, "MinHealthyTime": SECOND // 5, "ProgressDeadline": 600 * SECOND}
+    if kind == "system":
+        job["Update"] = {"Stagger": SECOND}
     if kind == "canary":
         job["Update"] |= {"Canary": 1, "AutoPromote": True}
     if kind == "periodic":

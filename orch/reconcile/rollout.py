@@ -195,11 +195,12 @@ def is_group_complete(group: TaskGroup, rollout: Rollout) -> bool:
 def close_rollout(
     rollout: Rollout, job: Job, *, is_complete: bool
 ) -> tuple[Rollout, tuple[DeploymentStatusUpdate, ...]]:
-    """Set the deployment's status after all groups were reconciled (R-208)."""
+    """Set the deployment's status after all groups were reconciled (R-208). Only a user ends a pause."""
     deployment = rollout.current
     if deployment is None:
         return rollout, ()
     updates: list[DeploymentStatusUpdate] = []
+    is_complete = is_complete and deployment.status != status.PAUSED
     if is_complete and not job.is_multiregion:
         updates.append(_status(deployment, status.SUCCESSFUL, descriptions.DEPLOYMENT_DONE))
     elif is_complete and deployment.status not in (status.UNBLOCKING, status.SUCCESSFUL):

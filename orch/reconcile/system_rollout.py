@@ -70,6 +70,24 @@ def system_admission(
     return admission_of(history, is_canarying=has_updates or history.state.desired_canaries > 0)
 
 
+def next_batch_time(group: TaskGroup, deployment: Deployment | None, allocs: Iterable[Allocation]) -> int:
+    """When `stagger` allows the group's next updates: that long after the deployment's last replacement (R-324).
+
+    A node's first allocation replaces nothing, so nodes that keep joining do not hold the update up.
+    """
+    if deployment is None or group.update is None:
+        return 0
+    replacements = [
+        alloc.create_time
+        for alloc in allocs
+        if (alloc.task_group, alloc.deployment_id) == (group.name, deployment.id)
+        and alloc.create_index >= deployment.create_index
+        and alloc.previous_allocation
+        and not alloc.is_terminal
+    ]
+    return max(replacements) + group.update.stagger if replacements else 0
+
+
 def join_rollout(
     system: SystemAllocs, places: Iterable[Placement], outdated: AllocSet, rollout: SystemRollout
 ) -> SystemRollout:

@@ -14,7 +14,7 @@ from orch.model.allocs.slots import SURPLUS_DESCRIPTION
 from orch.model.allocs.termination import Reason
 from orch.model.command import Event
 from orch.model.jobs.job import BATCH, DEAD, SERVICE, SYSTEM, Job
-from orch.model.scheduling.deployment import FAILED, PAUSED, Deployment
+from orch.model.scheduling.deployment import FAILED, PAUSED, SUCCESSFUL, Deployment
 from orch.sim.checkers import Violation
 
 
@@ -51,6 +51,7 @@ class Guarantees:
                 case Job() as job if before is not None and job.version != before.version:
                     self._note_version(before, job)
                 case Deployment() as deployment if before is None or before.status != deployment.status:
+                    self._check_pause(before, deployment)
                     self._status_since[deployment.id] = state.index
                     if before is None and deployment.job_create_index in self._overdue:
                         self._overdue.remove(deployment.job_create_index)
@@ -78,6 +79,10 @@ class Guarantees:
         }
         if innocent := set(job.rejected_groups) - failed.keys():
             raise Violation("guarantee 1", f"{sorted(innocent)} are not updated, and their content has not failed")
+
+    def _check_pause(self, before: Deployment | None, deployment: Deployment) -> None:
+        if before is not None and before.status == PAUSED and deployment.status == SUCCESSFUL:
+            raise Violation("guarantee 2", f"the paused deployment of {deployment.job_id} has succeeded")
 
     def _note_verdict(self, deployment: Deployment, state: Snapshot) -> None:
         if deployment.status != FAILED or not self.is_current(deployment):

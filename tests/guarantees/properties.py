@@ -236,7 +236,7 @@ def _fills_slot(world: World, alloc: Allocation) -> bool:
 
 
 def _stuck_rollout(world: World, group: TaskGroup) -> str:
-    """A deployment updates what fits. On a sound cluster it ends, unless it waits for capacity or for its user."""
+    """A deployment updates what fits, and ends. It may wait for its user, an unreachable node or a service's room."""
     deployment = world.deployment
     is_reporting = all(
         alloc.id in world.processes and alloc.node_id not in world.unreachable
@@ -254,9 +254,11 @@ def _stuck_rollout(world: World, group: TaskGroup) -> str:
         return ""
     if _unexplained_wait(world):
         return "has a deployment that runs past its deadline, and states no reason"
-    if deployment.status != "running" or world.state.blocked_evals_by_job("default", JOB):
+    if deployment.status != "running":
         return ""
-    if world.unreachable or not all(node.is_ready for node in world.state.nodes()):
+    if world.job.type == "service" and world.state.blocked_evals_by_job("default", JOB):
+        return ""
+    if any(alloc.node_id in world.unreachable and not alloc.is_client_terminal for alloc in world.allocs()):
         return ""
     if "promote" in dict(actions(world)) or not world.job.task_groups[0].count:
         return ""

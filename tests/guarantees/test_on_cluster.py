@@ -35,7 +35,7 @@ class User:
         self.nodes = [node for node in self.state.nodes() if node.name == "n1"]
         self.job: dict[str, Any] = {"Type": "service"}
         self.group: dict[str, Any] = {}
-        self.update = {"MaxParallel": 1, "MinHealthyTime": SECOND, "HealthyDeadline": 12 * SECOND}
+        self.update = {"MaxParallel": 1, "Stagger": SECOND, "MinHealthyTime": SECOND, "HealthyDeadline": 12 * SECOND}
 
     @property
     def state(self) -> Snapshot:

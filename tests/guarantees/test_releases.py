@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from itertools import pairwise
 
 import pytest
 
 from orch.model.errors import BadRequest
+from orch.model.values import SECOND
 from tests.guarantees.properties import check_state
 from tests.guarantees.rollouts import APART, CANARY, SHORT, THREE, check, releases, run
 from tests.support.checker.actions import play, started
-from tests.support.checker.scopes import JOB, SCOPES, SELF_STOP, SINGLE, WAITS, Scope
-from tests.support.checker.world import release_in
+from tests.support.checker.scopes import JOB, SCOPES, SELF_STOP, SINGLE, TICK, WAITS, Scope
+from tests.support.checker.world import World, release_in
 
 SHARDS = Scope(nodes=3, count=3, needs=("volume",))
 FENCED = Scope(nodes=3, count=3, disconnect=SELF_STOP)
@@ -268,11 +270,49 @@ def test_stalled_release_that_began_without_canaries_gets_none_beside_a_repair()
     assert world.deployment.task_groups["a"].desired_canaries == 0
 
 
-@pytest.mark.parametrize(("closed", "status"), [(1, "successful"), (2, "paused")])
+@pytest.mark.parametrize(("closed", "status"), [(1, "successful"), (2, "running")])
 def test_system_deployment_stops_waiting_for_a_node_that_becomes_ineligible(closed: int, status: str) -> None:
     world = run(SCOPES["system-quota"], "submit good, submit good, pause, tick")
     assert releases(world) == "good-1 good-2"
-    assert play(world, f"close {closed}").deployment.status == status
+    assert play(world, f"close {closed}").deployment.status == "paused"
+    assert play(world, "resume").deployment.status == status
+
+
+@pytest.mark.parametrize("scope", [Scope(count=1), Scope(kind="system", nodes=1, count=1)])
+def test_paused_deployment_succeeds_only_after_its_resumption(scope: Scope) -> None:
+    world = run(scope, "submit good, pause, wait")
+    assert (releases(world), world.deployment.status, world.job.stable) == ("good-1", "paused", False)
+    assert play(world, "resume").deployment.status == "successful"
+
+
+def test_plan_from_before_a_pause_does_not_end_the_pause() -> None:
+    world = run(Scope(count=1), "submit good")
+    world.is_lagging = True
+    world.report(world.running()[0], "running", healthy=True)
+    world.settle()
+    assert world.late is not None
+    world.ask("deployment.pause", DeploymentID=world.deployment.id, Pause=True)
+    world.catch_up()
+    assert world.deployment.status == "paused"
+
+
+@pytest.mark.parametrize(
+    "sequence",
+    ["close 1, close 2", "submit large, preempt 2, down 1, collect, submit bad, pause, fail"],
+)
+def test_system_deployment_without_any_node_fails_at_its_deadline(sequence: str) -> None:
+    world = play(World(SCOPES["system"]), *sequence.split(", "), "submit nowhere", "wait")
+    assert world.deployment.lacks_capacity
+    assert play(world, "submit good", "wait").deployment.job_version == world.job.version
+
+
+@pytest.mark.parametrize("seconds", [10, 70])
+def test_stagger_separates_the_batches_of_a_system_job(seconds: int) -> None:
+    """The longer delay exceeds the progress deadline. Neither an evaluation nor an election shortens the delay."""
+    world = run(replace(SYSTEM, stagger=seconds * SECOND), "submit good, tick, elect, collect, wait, wait, wait")
+    starts = sorted(alloc.create_time for alloc in world.running())
+    assert (releases(world), world.deployment.status) == ("good-1 good-1 good-1", "successful")
+    assert all(seconds * SECOND <= later - earlier <= seconds * SECOND + TICK for earlier, later in pairwise(starts))
 
 
 def test_ineligible_node_evaluates_no_system_job_whose_deployment_has_ended() -> None:

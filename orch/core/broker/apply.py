@@ -11,6 +11,7 @@ from orch.core.state.tenants.quota_starts import may_overlap
 from orch.model.allocs.alloc import COMPLETE, EVICT, STOP, Allocation
 from orch.model.command import ApplyPlanResults
 from orch.model.scheduling import evaluation as words
+from orch.model.scheduling.deployment import BLOCKED, PAUSED, SUCCESSFUL, DeploymentStatusUpdate
 from orch.model.scheduling.evaluation import Evaluation, Plan, PlanResult
 
 
@@ -58,12 +59,20 @@ def plan_command(
         ),
         deployment=result.deployment,
         deployment_updates=tuple(
-            replace(update, updated_at=update.updated_at or now) for update in result.deployment_updates
+            replace(update, updated_at=update.updated_at or now)
+            for update in result.deployment_updates
+            if not _completes_paused(snapshot, update)
         ),
         preemption_evals=tuple(_preemption_evals(snapshot, victims, now=now, ids=ids)),
         ineligible_nodes=result.ineligible_nodes,
         updated_at=now,
     )
+
+
+def _completes_paused(snapshot: Snapshot, update: DeploymentStatusUpdate) -> bool:
+    """Whether a user has paused the deployment since the scheduler found it complete."""
+    stored = snapshot.deployment(update.deployment_id)
+    return update.status in (SUCCESSFUL, BLOCKED) and stored is not None and stored.status == PAUSED
 
 
 def _flatten(by_node: Mapping[str, tuple[Allocation, ...]]) -> Iterator[Allocation]:

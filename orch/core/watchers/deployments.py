@@ -24,6 +24,7 @@ from orch.model.command import (
     Event,
 )
 from orch.model.command_base import Command
+from orch.model.jobs.job import SYSTEM
 from orch.model.scheduling.deployment import (
     BLOCKED,
     FAILED_CAPACITY,
@@ -35,6 +36,7 @@ from orch.model.scheduling.deployment import (
 from orch.model.scheduling.evaluation import CANCELED
 from orch.model.util.timer_heap import TimerHeap
 from orch.model.values import MILLISECOND, SECOND
+from orch.reconcile.system_rollout import next_batch_time
 
 PUSH_DELAY: Final = 1250 * MILLISECOND
 """The longest time that a deployment's health reports are batched before its job is re-evaluated (R-765)."""
@@ -105,7 +107,7 @@ class DeploymentWatcher:
             yield from self._push(snapshot, deployment, allocs, now)
             self._plan_next_check(deployment, ())
             return
-        behind = rollout.deadlines(deployment, allocs)
+        behind = _after_stagger(snapshot, deployment, allocs, rollout.deadlines(deployment, allocs))
         if deployment.is_multiregion and _waits_for_capacity(snapshot, deployment, allocs, behind, now):
             behind = {}  # a failure would end the rollout, and might revert the healthy regions
         command = self._end(snapshot, deployment, allocs, behind, now)
@@ -206,6 +208,22 @@ def succeed(deployment: Deployment, now: int) -> DeploymentStatusUpdateRequest:
         updated_at=now,
     )
     return DeploymentStatusUpdateRequest(deployment_update=update)
+
+
+def _after_stagger(
+    snapshot: Snapshot, deployment: Deployment, allocs: Sequence[Allocation], behind: Mapping[str, int]
+) -> Mapping[str, int]:
+    """The deadlines, counted for a system job from the time at which its next batch may start."""
+    job = rollout.job_of(snapshot, deployment)
+    if job is None or job.type != SYSTEM:
+        return behind
+    postponed = dict(behind)
+    for group in job.task_groups:
+        state = deployment.task_groups.get(group.name)
+        if group.name in behind and state is not None and not state.unhealthy_allocs:
+            due = next_batch_time(group, deployment, allocs)
+            postponed[group.name] = max(behind[group.name], due + state.progress_deadline)
+    return postponed
 
 
 def _reverts(snapshot: Snapshot, deployment: Deployment, names: Iterable[str]) -> bool:

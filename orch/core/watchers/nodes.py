@@ -80,9 +80,12 @@ def register(snapshot: Snapshot, node: Node, *, now: int, ids: Ids) -> tuple[Com
         )
     node = replace(node, computed_class=computed_class(node))
     change = NodeRegister(node=node, create_node_pool=True)
-    faults = (*(known.quarantine if known else ()), *admitted(node, known, snapshot))
+    new_faults = tuple(admitted(node, known, snapshot))
+    faults = (*(known.quarantine if known else ()), *new_faults)
     must_move = any(leaving(node, faults, snapshot))
     evaluations = evaluate_if(must_move or matters(known, node), snapshot, node, now=now, ids=ids)
+    if not evaluations and new_faults:
+        evaluations = evaluate_system_deployments(snapshot, node, now=now, ids=ids)
     return (change, *_replace_declined(snapshot, node, now=now, ids=ids), *evaluations)
 
 
@@ -235,6 +238,8 @@ def update_drain(
         meta=meta or {},
         updated_by=updated_by,
     )
+    if before is None and drain is not None:
+        return (change, *evaluate_system_deployments(snapshot, node, now=now, ids=ids))
     opened = drain is None and mark_eligible and node.scheduling_eligibility == states.INELIGIBLE
     return (change, *evaluate_if(opened, snapshot, node, now=now, ids=ids))
 

@@ -28,7 +28,9 @@ def _has_lost_nodes(snapshot: Snapshot, deployment: Deployment, allocs: Sequence
     """Whether a system job's empty slots are all on nodes that take no work. Such slots block no evaluation."""
     key = deployment.namespace, deployment.job_id
     job = snapshot.job(*key)
-    if job is None or job.type != SYSTEM or any(one.client_status == UNKNOWN for one in snapshot.allocs_by_job(*key)):
+    if job is None or job.type != SYSTEM:
+        return False
+    if allocs and any(alloc.client_status == UNKNOWN for alloc in snapshot.allocs_by_job(*key)):
         return False
     filled = {(alloc.node_id, alloc.task_group) for alloc in allocs if not alloc.is_terminal}
     nodes = (snapshot.node(alloc.node_id) for alloc in allocs if (alloc.node_id, alloc.task_group) not in filled)

@@ -9,7 +9,9 @@ class UpdateStrategy(JobBlock):
 
     INPUT_ORDER = "stagger max_parallel health_check min_healthy_time healthy_deadline progress_deadline canary"
 
-    stagger: Duration = about("Delay between batches of a system job's update.", default="30s")
+    stagger: Duration = about(
+        "Shortest time between the starts of two batches of a system job's update.", default="30s"
+    )
     max_parallel: int = about("Number of allocations replaced at a time.", default=1)
     health_check: str = about(
         "How an allocation's health is determined.", default="checks", choices=("checks", "task_states", "manual")

@@ -300,7 +300,12 @@ def describe_job(job_id: str, value: str, rng: Random) -> Json:
         _describe_service(job_id, group, task, draws, rng)
     elif kind == "system":
         group["Count"] = 1
-        group["Update"] = {"MaxParallel": 10, "MinHealthyTime": SECOND, "HealthCheck": "task_states"}
+        group["Update"] = {
+            "MaxParallel": 10,
+            "Stagger": 2 * SECOND,
+            "MinHealthyTime": SECOND,
+            "HealthCheck": "task_states",
+        }
     else:
         group["Count"] = rng.randrange(1, 6)
         task["Config"]["seconds"] = rng.choice((1, 10, 40))

@@ -34,6 +34,7 @@ class Scope:
     groups: int = 1
     cpu: int = 1800
     max_parallel: int = 1
+    stagger: int = 1
     canary: int = 0
     is_automatic: bool = False
     """`auto_revert`, and `auto_promote` for canaries."""
@@ -103,6 +104,7 @@ class Scope:
         if self.kind in ("service", "system"):
             group["Update"] = {
                 "MaxParallel": self.max_parallel,
+                "Stagger": self.stagger,
                 "Canary": self.canary,
                 "AutoRevert": self.is_automatic,
                 "AutoPromote": self.is_automatic and self.canary > 0,

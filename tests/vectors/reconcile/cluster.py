@@ -31,10 +31,18 @@ from tests.vectors.reconcile.reading import (
     without_zeros,
 )
 
+DIFFERS: Final = dict.fromkeys(
+    (
+        *("deployment/complete-paused", "deployment/multiregion-complete-paused"),
+        *(f"service-{number}" for number in (109, 800, 912, 1060, 1227)),
+    ),
+    "a paused deployment is complete only after its user has resumed it",
+)
+
 
 @pytest.mark.parametrize("folder", ["scenarios", "random"])
 def test_service_and_batch_jobs(folder: str) -> None:
-    check_cases(cases("reconcile", f"{folder}/*.json"), or_without_guarantees(_check), {})
+    check_cases(cases("reconcile", f"{folder}/*.json"), or_without_guarantees(_check), DIFFERS)
 
 
 def _check(case: Case) -> str | None:

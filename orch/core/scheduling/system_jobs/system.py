@@ -55,6 +55,7 @@ from orch.reconcile.counts import SystemOutcome, sysbatch_counts, system_counts,
 from orch.reconcile.facts import health_of, lost_after
 from orch.reconcile.node import without_needless_trial
 from orch.reconcile.rollout import is_held, is_rolling
+from orch.reconcile.system_rollout import next_batch_time
 from orch.reconcile.system_updates import reconcile_updates, system_candidates
 from orch.reconcile.view import NodeReconcileInput, new_id, tainted_nodes, version_of, versions_by_key
 
@@ -213,6 +214,8 @@ class _Run:
             max_parallel = (group.update and group.update.max_parallel) or self.job.update.max_parallel or len(outdated)
             limit = admission.update_limit(max_parallel, self._on_trial(name, own))
             limit -= progress.unproven if is_rolling(group.update) else 0
+            if limit > 0 and self._awaits_stagger(group, own):
+                limit = 0
         if self.bundle.quota is not None and awaits_repair(self.result.stops, self.view):
             limit = 0  # an update would take the quota that the repair needs
         is_waiting = admission.is_left_out or is_held(self.deployment) or (is_canary and progress.desired_canaries)
@@ -239,6 +242,14 @@ class _Run:
                 self._resume_later(group)
         if is_canary and allows_further_canary(admission, progress, updates, unplaced=limit):
             self._try_further_canary()
+
+    def _awaits_stagger(self, group: TaskGroup, own: Sequence[Allocation]) -> bool:
+        """Whether the next batch is not due yet. If so, the job is evaluated again when the batch is due."""
+        due = next_batch_time(group, self.deployment, own)
+        if due <= max(self.draft.now, self.bundle.eval.wait_until):
+            return False
+        self._evaluate_after(due - self.draft.now, ROLLING_UPDATE)
+        return True
 
     def _try_further_canary(self) -> None:
         """Evaluate the job again at once, because a plan cannot replace an allocation that the same plan places."""
@@ -274,9 +285,12 @@ class _Run:
 
     def _evaluate_after(self, pause: int, trigger: str) -> None:
         evaluation = self.bundle.eval
+        eval_id = new_id(self._seed, f"{trigger}/{pause}")
+        if any(planned.id == eval_id for planned in self.placing.blocked):  # another group is due at the same time
+            return
         self.placing.blocked.append(
             Evaluation(
-                id=new_id(self._seed, f"{trigger}/{pause}"),
+                id=eval_id,
                 namespace=evaluation.namespace,
                 priority=evaluation.priority,
                 type=evaluation.type,

@@ -118,20 +118,22 @@ def roll_out(
     out_of_reach = Counter(alloc.task_group for alloc in kept if is_older(alloc, job))
     groups: dict[str, GroupDeployment] = {}
     canaries: dict[str, int] = {}
-    is_complete = bool(deployment.task_groups)
+    is_complete = bool(deployment.task_groups) and deployment.status != PAUSED
     for name, state in deployment.task_groups.items():
         total = counts.get(name, DesiredUpdates()).place - out_of_reach[name]
         group = progress.get(name, GroupProgress())
+        is_open = group.unfinished > 0 or (group.has_stable and not state.healthy_allocs)
         if total > 0:
             state = replace(state, desired_total=total)
+        elif is_open and count_of(job, name) and not state.desired_total:
+            state = replace(state, desired_total=1)  # a group that lacks nothing has no progress deadline
         if group.desired_canaries:
             new = (alloc.id for alloc in into.new_allocs() if alloc.task_group == name and alloc.is_canary)
             placed = tuple(dict.fromkeys((*group.canaries, *new)))
             state = replace(state, desired_canaries=group.desired_canaries, placed_canaries=placed)
             canaries[name] = len(placed)
         groups[name] = state
-        is_untried = group.has_stable and not state.healthy_allocs
-        if group.unfinished or is_untried or not count_of(job, name) or state.healthy_allocs < state.desired_total:
+        if is_open or not count_of(job, name) or state.healthy_allocs < state.desired_total:
             is_complete = False
     deployment = replace(deployment, task_groups=groups)
     if _waits_for_promotion(groups):
