@@ -100,8 +100,12 @@ def principal_of_claims(state: Snapshot, claims: Mapping[str, object]) -> Princi
     own = Workload(alloc.namespace, parent, alloc.task_group, str(claims.get("nomad_task", "")))
     if job is not None and owns_secrets(job) and (release := release_of(job)):
         own = own._replace(release_path=variable_path(job.id, release))
-    rules = tuple(_source(policy) for policy in state.acl_policies() if _is_for(policy, own))
-    return Principal(_merged(rules, own), alloc_id=alloc.id)
+    return Principal(_merged(tuple(map(_source, workload_policies(state, own))), own), alloc_id=alloc.id)
+
+
+def workload_policies(state: Snapshot, own: Workload) -> tuple[ACLPolicy, ...]:
+    """The policies that a task has through its namespace, job, group or name."""
+    return tuple(policy for policy in state.acl_policies() if _is_for(policy, own))
 
 
 def _is_for(policy: ACLPolicy, own: Workload) -> bool:

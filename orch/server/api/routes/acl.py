@@ -12,7 +12,7 @@ import msgspec
 from msgspec.structs import asdict
 
 from orch.core.acl.denials import DENIED
-from orch.core.acl.principals import ANONYMOUS, OWNER, policies_of, principal_of_secret
+from orch.core.acl.principals import ANONYMOUS, OWNER, policies_of, principal_of_secret, workload_policies
 from orch.core.operations.acl import (
     BootstrapACL,
     CreateOneTimeToken,
@@ -245,6 +245,8 @@ def _own_policies(state: Snapshot, query: Query) -> list[ACLPolicy]:
     """The policies that the caller may see: all for a management token, otherwise its own."""
     if query.principal.acl.is_management:
         return sorted(state.acl_policies(), key=lambda one: one.name)
+    if (workload := query.principal.acl.workload) is not None:
+        return sorted(workload_policies(state, workload), key=lambda one: one.name)
     token = query.principal.token
     return [] if token is None else sorted(policies_of(state, token), key=lambda one: one.name)
 
