@@ -51,8 +51,11 @@ class Field(NamedTuple):
     gate: str = ""
     """HARMLESS, or the node option that allows the values which reach the host; `{driver}` is the driver's name."""
     unsupported: str = ""
-    """Why the key has no effect. Setting the key gives a warning, or an error if `is_fatal`."""
+    """Why the key has no effect. Setting the key gives a warning, unless the next fields make that an error."""
     is_fatal: bool = False
+    """Neither a server nor a node accepts the key."""
+    changes_behaviour: Callable[[Any], bool] | None = None
+    """Whether a server rejects this value. A node still starts the task, which an earlier release has stored."""
     meaning: str = ""
     """What the key does, for the job reference."""
 
@@ -105,7 +108,6 @@ class Wrong(NamedTuple):
 
     key: str
     text: str
-    is_ignored: bool = False
 
 
 def check_config(config: Written, fields: Mapping[str, Field]) -> tuple[str, ...]:
@@ -117,7 +119,9 @@ def check_config(config: Written, fields: Mapping[str, Field]) -> tuple[str, ...
 def find_wrong(
     config: Written, fields: Mapping[str, Field], where: str = "", *, is_file: bool = False
 ) -> Iterator[Wrong]:
-    """Missing keys, unknown keys and values of the wrong type. In a job file, any value may still be a reference."""
+    """Missing keys, unknown keys and values of the wrong type. In a job file, any text may still be a reference."""
+    if is_file:
+        config = {name: value for name, value in config.items() if "${" not in name}
     unknown = [name for name in config if name not in fields]
     hinted = unknown[: len(fields)]  # matching is slow, and servers check blocks of any size
     meant = {name: difflib.get_close_matches(name, fields, 1) for name in hinted}
@@ -133,21 +137,22 @@ def find_wrong(
             yield from _check_value(where + name, value, fields[name], is_file)
 
 
-def find_unsupported(config: Written, fields: Mapping[str, Field], where: str = "") -> Iterator[tuple[Wrong, bool]]:
+def find_unsupported(
+    config: Written, fields: Mapping[str, Field], where: str = "", *, is_file: bool = False
+) -> Iterator[tuple[Wrong, bool]]:
     """The unsupported keys that a configuration sets, each with whether that is an error."""
     for name, value in config.items():
         field = fields.get(name)
         if field is None or value in (None, ""):
             continue
         if field.unsupported:
-            outcome = "is not supported" if field.is_fatal else "is not supported and has no effect"
-            yield (
-                Wrong(where + name, f'"{where}{name}" {outcome}: {field.unsupported}', is_ignored=not field.is_fatal),
-                field.is_fatal,
-            )
+            is_rejected = is_file and field.changes_behaviour is not None and field.changes_behaviour(value)
+            is_error = field.is_fatal or is_rejected
+            outcome = "is not supported" if is_error else "is not supported and has no effect"
+            yield Wrong(where + name, f'"{where}{name}" {outcome}: {field.unsupported}'), is_error
         elif field.fields and _is_blocks(value):
             for block in blocks(value):
-                yield from find_unsupported(block, field.fields, f"{where}{name}.")
+                yield from find_unsupported(block, field.fields, f"{where}{name}.", is_file=is_file)
 
 
 def _check_value(name: str, value: Any, field: Field, is_file: bool) -> Iterator[Wrong]:

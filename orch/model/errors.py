@@ -81,8 +81,6 @@ class Problem:
     source_line: str = ""
     hint: str = ""
     is_warning: bool = False
-    is_ignored: bool = False
-    """The warning is about a driver key that has no effect, so the task still starts."""
 
     def __str__(self) -> str:
         return "\n".join((f"{self.place}{self.message}", *self.excerpt, *([f"  {self.hint}"] if self.hint else ())))

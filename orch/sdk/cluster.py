@@ -37,7 +37,7 @@ class Cluster(Connection):
     ) -> JobHandle:
         """Run a job: a path to a job file, the job as a dict, or an `orch.Job`. `variables` are those of the file.
 
-        Errors in a driver's `config` block give a `UserWarning`.
+        A key of a driver's `config` block that has no effect gives a `UserWarning`.
 
         Raises: JobFileError, with all that is wrong with the file; OrchError when the cluster rejects the job.
         """
@@ -116,10 +116,10 @@ def _with_own_namespace(job: Mapping[str, object], written: Mapping[str, object]
 
 
 def _warn_of(job: Mapping[str, Any]) -> tuple[str, ...]:
-    """Warn of errors in the `config` of tasks, before the job is submitted. Returns the messages."""
-    from orch.drivers.configs import config_warnings
+    """Check the `config` of tasks before the job is submitted. Returns the warnings. Raises: JobFileError."""
+    from orch.drivers.configs import config_problems
 
-    problems = tuple(config_warnings(job))
+    problems = tuple(config_problems(job))
     if errors := tuple(problem for problem in problems if not problem.is_warning):
         raise JobFileError(errors)
     for problem in problems:

@@ -8,8 +8,9 @@ from pathlib import Path
 from orch.drivers.configs import CONFIGS
 from orch.drivers.schema import HARMLESS
 from orch.drivers.schema import Field as ConfigField
+from orch.model.spec.intake.superseded import SUCCESSORS
 from orch.model.spec.schema import SCHEMA, Field
-from orch.model.spec.validate.unsupported import ONLY_CONSUL, REPORTED_ELSEWHERE
+from orch.model.spec.validate.unsupported import ONLY_CONSUL, REJECTED, REPORTED_ELSEWHERE
 from scripts import option_reference
 from scripts.docs import cli_reference, python_reference
 
@@ -24,6 +25,15 @@ TYPES = {
 
 def _is_unsupported(kind: str, field: Field) -> bool:
     return bool(field.unsupported) or f"{kind}.{field.hcl}" in REPORTED_ELSEWHERE
+
+
+def _outcome(kind: str, field: Field) -> str:
+    """What a submission with this unsupported field gets."""
+    if (kind, field.json) in SUCCESSORS:
+        return "translated"
+    if (kind, field.hcl) == ("VaultConfig", "policies"):
+        return "error without `role`"
+    return "error" if f"{kind}.{field.hcl}" in REJECTED or (field.is_block and not field.unsupported) else "warning"
 
 
 def _blocks(kind: str, seen: dict[str, None]) -> dict[str, None]:
@@ -73,16 +83,16 @@ def job_page() -> str:
     for kind in _blocks("Job", {}):
         parts.append(f"## {kind}\n| Field | Type | Meaning |\n|---|---|---|\n{''.join(_field_rows(kind))}")
     unsupported = {
-        f"{kind}.{name}": field.unsupported or "orch has no equivalent."
+        f"{kind}.{name}": f"{_outcome(kind, field)} | {field.unsupported or 'orch has no equivalent.'}"
         for kind, block in SCHEMA.items()
         for name, field in block.by_hcl.items()
         if _is_unsupported(kind, field)
     }
     parts.append(
         "## Unsupported fields\n"
-        "Each gives a warning or an error with its position at `validate`, `plan` and `run`. With "
+        "A field that would change behaviour is translated, or is an error. The others give a warning. With "
         f'`provider = "nomad"`, so do these fields of a service: {", ".join(f"`{name}`" for name in ONLY_CONSUL)}.\n\n'
-        "| Field | Note |\n|---|---|\n"
+        "| Field | Result | Note |\n|---|---|---|\n"
         + "".join(f"| `{name}` | {text} |\n" for name, text in sorted(unsupported.items()))
     )
     for driver, fields in CONFIGS.items():

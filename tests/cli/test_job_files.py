@@ -115,14 +115,14 @@ def test_warnings_point_into_the_file(
     assert "Job Warnings:\n1 warning:\n\n* memory_max of task" in ran.out
 
 
-def test_driver_config_warnings_point_into_the_file(run: Run, directory: Path) -> None:
+def test_driver_config_errors_point_into_the_file(run: Run, directory: Path) -> None:
     text = REJECTED.replace("cpu = -5", "cpu = 50").replace(
         "      resources", "      config { run_fro = 1 }\n      resources"
     )
     (directory / "slip.hcl").write_text(text)
     ran = run("job", "validate", "slip.hcl")
-    assert (ran.code, ran.out) == (0, "Job validation successful\n")
-    slip = 'warning: The driver has no setting "run_fro". Did you mean "run_for"?'
+    assert (ran.code, ran.out) == (1, "")
+    slip = 'The driver has no setting "run_fro". Did you mean "run_for"?'
     assert f"slip.hcl:5:16: {slip}\n  5 |       config {{ run_fro = 1 }}\n    |                ^^^^^^^^^^^\n" in ran.err
 
 

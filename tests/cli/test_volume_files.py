@@ -8,6 +8,7 @@ import pytest
 
 from orch.cli.commands.volume.files import EXAMPLES, csi_volume, host_volume
 from orch.cli.failure import Failure
+from orch.cli.files.file_schema import check_api_json
 from orch.cli.files.hcl_file import read_block
 from tests.support.cli import Run
 
@@ -68,7 +69,8 @@ def test_constraints_keep_their_interpolation(tmp_path: Path, encoding: str) -> 
 @pytest.mark.parametrize(
     ("line", "message"),
     [
-        ('capacity_mx = "1G"', 'Warning: unknown key "capacity_mx" has no effect. Did you mean "capacity_max"?'),
+        ('capacity_mx = "1G"', 'Error: unknown key "capacity_mx". Did you mean "capacity_max"?'),
+        ("capability {\n acess_mode = 1\n}", 'Error: unknown key "capability.acess_mode". Did you mean "access_mode"?'),
         ('capability = "rw"', '"capability" must be a block'),
         ("parameters {\n v = 1.10\n}", '"parameters.v" must be a string in double quotes'),
         ('type = "csi"', 'v.hcl:2: "type" is set twice'),
@@ -77,3 +79,18 @@ def test_constraints_keep_their_interpolation(tmp_path: Path, encoding: str) -> 
 def test_errors_in_a_volume_file_name_the_key(run: Run, tmp_path: Path, line: str, message: str) -> None:
     (tmp_path / "v.hcl").write_text(f'type = "host"\n{line}\n')
     assert message in run("volume", "create", str(tmp_path / "v.hcl")).err
+
+
+@pytest.mark.parametrize(
+    ("kind", "data", "key"),
+    [
+        ("HostVolume", {"Name": "a", "Type": "host", "Parameter": {"mode": "0700"}}, "Parameter"),
+        ("HostVolume", {"RequestedCapabilities": [{"AcessMode": "x"}]}, "RequestedCapabilities.AcessMode"),
+        ("CSIVolume", {"ID": "a", "MountOptions": {"MountFlag": ["ro"]}}, "MountOptions.MountFlag"),
+        ("Namespace", {"Capabilities": {"DisabledTaskDriver": ["raw_exec"]}}, "Capabilities.DisabledTaskDriver"),
+    ],
+)
+def test_an_unknown_key_in_api_json_is_rejected(kind: str, data: dict[str, object], key: str) -> None:
+    with pytest.raises(Failure, match=f'unknown key "{key}". Did you mean'):
+        check_api_json(data, kind)
+    check_api_json({"name": "a", "OfAnotherRelease": None}, kind)

@@ -1,4 +1,4 @@
-"""Warnings about driver `config` blocks before the job reaches a node."""
+"""Errors in driver `config` blocks before the job reaches a node."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from orch.drivers.catalog import make_drivers
-from orch.drivers.configs import CONFIGS, config_warnings
+from orch.drivers.configs import CONFIGS, config_problems
 from orch.node.config import ClientConfig
 from orch.node.processes.executor import Supervisors
 
@@ -30,6 +30,7 @@ CASES: dict[str, tuple[str, dict[str, Any] | None, list[tuple[str, str]]]] = {
         [("mount", "\"mount.type\" must be one of volume, bind, tmpfs, but is 'nfs'")],
     ),
     "known on the node": ("docker", {"image": "nginx", "pids_limit": "${meta.pids}", "privileged": "${meta.p}"}, []),
+    "a key that the node knows": ("docker", {"image": "nginx", "${meta.key}": 1}, []),
     "no number": (
         "docker",
         {"image": "nginx", "pids_limit": "many"},
@@ -40,12 +41,26 @@ CASES: dict[str, tuple[str, dict[str, Any] | None, list[tuple[str, str]]]] = {
 
 
 @pytest.mark.parametrize(("driver", "config", "expected"), CASES.values(), ids=CASES)
-def test_config_that_a_driver_would_reject_gives_warnings(
+def test_config_that_a_driver_would_reject_is_an_error(
     driver: str, config: dict[str, Any] | None, expected: list[tuple[str, str]]
 ) -> None:
     job = {"TaskGroups": [{"Tasks": None}, {"Tasks": [{"Driver": driver, "Config": config}]}]}
-    found = [(one.path, one.message) for one in config_warnings(job)]
+    found = [(one.path, one.message) for one in config_problems(job) if not one.is_warning]
     assert found == [(f"TaskGroups[1].Tasks[0].Config.{key}", text) for key, text in expected]
+
+
+@pytest.mark.parametrize(
+    ("mode", "config", "is_rejected"),
+    [
+        ("bridge", {"hostname": "a"}, True),
+        ("cni/net", {"port_map": {"http": 80}}, True),
+        ("host", {"hostname": "a"}, False),
+        ("bridge", {"hostname": "a", "network_mode": "host"}, False),
+    ],
+)
+def test_a_key_that_the_groups_network_would_override(mode: str, config: dict[str, Any], is_rejected: bool) -> None:
+    group = {"Networks": [{"Mode": mode}], "Tasks": [{"Driver": "docker", "Config": {"image": "a", **config}}]}
+    assert [problem.is_warning for problem in config_problems({"TaskGroups": [group]})] == [False] * is_rejected
 
 
 def test_every_driver_is_known(supervisors: Supervisors, tmp_path: Path) -> None:

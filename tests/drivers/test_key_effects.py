@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from orch.drivers.configs import CONFIGS, config_warnings
+from orch.drivers.configs import CONFIGS, config_problems
 from orch.drivers.schema import check_config, convert
 from tests.drivers.key_effects import KEY_EFFECTS, UNSUPPORTED, leaves
 
@@ -36,16 +36,18 @@ def test_every_test_in_the_table_exists() -> None:
     ("driver", "key", "value", "is_warning"),
     [
         ("docker", "container_exists_attempts", 3, True),
-        ("podman", "auth", [{"tls_verify": False}], True),
+        ("podman", "auth", [{"tls_verify": True}], True),
+        ("podman", "auth", [{"tls_verify": False}], False),
+        ("podman", "init_path", "/bin/tini", False),
         ("podman", "socket", "rootless", False),
     ],
 )
 def test_an_unsupported_key_is_reported_at_its_position(driver: str, key: str, value: Any, is_warning: bool) -> None:
     config = {"image": "a", key: value}
-    (problem,) = config_warnings({"TaskGroups": [{"Tasks": [{"Driver": driver, "Config": config}]}]})
+    (problem,) = config_problems({"TaskGroups": [{"Tasks": [{"Driver": driver, "Config": config}]}]})
     assert (problem.path, problem.is_warning) == (f"TaskGroups[0].Tasks[0].Config.{key}", is_warning)
     assert "is not supported" in problem.message
-    assert check_config(config, CONFIGS[driver]) == (() if is_warning else (problem.message,))
+    assert check_config(config, CONFIGS[driver]) == ((problem.message,) if key == "socket" else ()), "stored jobs start"
 
 
 NAMES = st.sampled_from(sorted({part for table in KEY_EFFECTS.values() for key in table for part in key.split(".")}))

@@ -164,6 +164,10 @@ def check_task(driver: str, case: Case, run: Run, job: str = "") -> None:
     main = block('task "main"', config, block("resources", cpu=20, memory=64), case.task, driver=driver)
     if "nomadVar" in case.task:
         run.variable({"a": "1", "b": "2"})
+    if case.expected == "REJECTED":
+        with pytest.raises(ApiError, match='Task "main" of group'):
+            run.group("batch", NO_RETRY, case.group, main, job=job)
+        return
     run.group("batch", NO_RETRY, case.group, main, job=job)
     is_complete = run.finished()["ClientStatus"] == "complete"
     output = run.until(run.logs, "output") if is_complete else "FAILED"

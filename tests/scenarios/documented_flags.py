@@ -78,7 +78,7 @@ FLAGS: Final = {
         'v() { sed "$1" job.hcl | n job validate - 2>&1 | grep -cm1 nothing; };'
         """v 's/^provider.*/&\\nport = "nothing"/';"""
         """v 's/^driver.*/&\\nscaling "nothing" { max = 1 }/'""",
-        differs("names that refer to nothing", orch="1 1", nomad="0 0"),
+        differs("a task's `scaling` label", orch="1 1", nomad="0 0"),
     ),
     "scaling_policy_types": (
         "up; for t in horizontal vertical; do n scaling policy list -job $J -type $t | grep -c $J; done",

@@ -62,7 +62,7 @@ def _job_file(command: str, result: str) -> dict[str, Effect | str]:
         f"code {command} -detach -var-file x.hcl [-hcl2-strict=false] job.hcl": "(^| )0$",
         f"code {command} -detach [-check-index 1] job.hcl": "(^| )1$",
         f"n {command} -detach [-vault-namespace own] job.hcl; stored .VaultNamespace": "own$",
-        f"n {command} -detach [-consul-namespace own] job.hcl; stored .ConsulNamespace": own("own$"),
+        f"n {command} -detach [-consul-namespace default] job.hcl; stored .ConsulNamespace": own("default$"),
         f"E=$(n {command} -detach [-eval-priority 70] job.hcl | grep -oE '{UUID}.*');"
         "api evaluation/$E .Priority": "70$",
         f"quiet job run -detach -var count=2 job.hcl;"
@@ -83,10 +83,10 @@ OPTIONS: Final = {
         "code job plan [-var count=2] job.hcl": "Count",
         "code job plan -var count=2 [-diff=false] job.hcl": hides("Count", "dry-run"),
         "code job plan [-vault-namespace own] job.hcl": "VaultNamespace.*own",
-        "code job plan [-consul-namespace own] job.hcl": "ConsulNamespace.*own",
+        "code job plan [-consul-namespace default] job.hcl": "ConsulNamespace.*default",
         "n job run -output -json [-vault-namespace own] job.json": "VaultNamespace.: .own",
         "n job run -output -json [-consul-namespace own] job.json": "ConsulNamespace.: .own",
-        "code job run -output -json [-var count=2] job.json": own("-var has no effect"),
+        "code job run -output -json [-var count=2] job.json": own("has no input variables"),
         "n job convert [-json] - <job.hcl >/dev/null; :": "JSON",
         "n job convert [-var count=2] job.hcl": "[cC]ount.? ?[:=] 2",
         "n job convert [-var-file two.hcl] job.hcl": "[cC]ount.? ?[:=] 2",

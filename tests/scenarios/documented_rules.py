@@ -17,7 +17,8 @@ _PROXY: Final = _MESH % "sidecar_service {|proxy {|%s|}|}"
 _TEMPLATE: Final = 'template {|destination = "local/a"|data = "a"|%s|}'
 _VOLUME: Final = 'volume "v" {|source = "v"|%s|}'
 _MOUNT: Final = (
-    _VOLUME % 'type = "host"' + '|task "a" {|driver = "exec"|volume_mount {|volume = "v"|destination = "/v"|%s|}|}'
+    _VOLUME % 'type = "host"'
+    + '|task "a" {|driver = "exec"|config {|command = "a"|}|volume_mount {|volume = "v"|destination = "/v"|%s|}|}'
 )
 _ACTION: Final = 'action "%s" {|command = "a"|}|'
 _DISTINCT: Final = 'operator = "distinct_property"|attribute = "$${meta.a}"'
@@ -88,11 +89,11 @@ _RULES: Final = {
     },
     "job": {
         "priority": Rule("job", "priority = ?", 100, 101),
-        "unique_groups": Rule("job", 'group "?" {|task "a" {|driver = "exec"|}|}', "h", "g"),
+        "unique_groups": Rule("job", 'group "?" {|task "a" {|driver = "exec"|config {|command = "a"|}|}|}', "h", "g"),
         "pool_must_exist": Rule("job", 'node_pool = "?"', "all", "missing"),
         "namespace_must_exist": Rule("job", 'namespace = "?"', "default", "missing"),
     },
-    "lifecycle": {"hook": Rule("group", 'task "b" {|driver = "raw_exec"|lifecycle {|hook = "?"|}|}', "poststop", "prestop")},
+    "lifecycle": {"hook": Rule("group", 'task "b" {|driver = "raw_exec"|config {|command = "a"|}|lifecycle {|hook = "?"|}|}', "poststop", "prestop")},
     "logs": {"fit_the_disk": Rule("task", "logs {|max_files = 2|max_file_size = ?|}", 149, 151)},
     "migrate": {
         "health_check": Rule("group", 'count = 2|migrate {|health_check = "?"|}', "task_states", "manual"),
@@ -150,8 +151,8 @@ _RULES: Final = {
         "percentages": Rule("job", 'spread {|attribute = "a"|target "a" {|percent = 60|}|target "b" {|percent = ?|}|}', 40, 41),
     },
     "task": {
-        "one_leader": Rule("group", 'task "a" {|driver = "exec"|leader = true|}|task "b" {|driver = "exec"|leader = ?|}', "false", "true"),
-        "name": Rule("group", 'task "?" {|driver = "exec"|}', "a", "a/b"),
+        "one_leader": Rule("group", 'task "a" {|driver = "exec"|config {|command = "a"|}|leader = true|}|task "b" {|driver = "exec"|config {|command = "a"|}|leader = ?|}', "false", "true"),
+        "name": Rule("group", 'task "?" {|driver = "exec"|config {|command = "a"|}|}', "a", "a/b"),
     },
     "template": {
         "signal": Rule("task", _TEMPLATE % 'change_mode = "signal"|change_signal = "SIGHUP"|env = ?', "false", "true"),

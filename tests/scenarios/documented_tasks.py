@@ -136,7 +136,9 @@ EXEC: Final = {
         task=_DAEMON + block("identity", file=True),
     ),
     "own_ipc_namespace": Case(namespace_is("ipc"), "own"),
-    "unknown_pid_mode": Case("true", "FAILED", 'pid_mode = "other"'),
+    "unknown_pid_mode": Case(
+        "true", differs("a wrong or missing key", orch="REJECTED", nomad="FAILED"), 'pid_mode = "other"'
+    ),
     "all_capabilities_are_denied": Case("true", "FAILED", 'cap_add = ["all"]'),
     "resolver_options": _RESOLVER,
     "own_processes": Case("echo $$", "1"),

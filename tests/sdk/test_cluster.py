@@ -48,20 +48,29 @@ def test_a_dict_without_id_is_rejected() -> None:
         orch.Cluster(orch.Client("http://127.0.0.1:9")).submit({"TaskGroups": []})
 
 
-def test_driver_config_typos_warn_at_the_line_that_submits() -> None:
+IDLE_KEY = {"Driver": "docker", "Config": {"image": "a", "container_exists_attempts": 3}}
+
+
+def test_a_driver_config_typo_is_rejected_without_a_cluster() -> None:
     job = {"ID": "x", "TaskGroups": [{"Name": "g", "Tasks": [{**TASK, "Config": {"comand": "/bin/true"}}]}]}
-    with pytest.warns(UserWarning, match="x: .*comand") as caught, pytest.raises(orch.OrchError):
+    with pytest.raises(orch.OrchError, match='no setting "comand"'):
+        orch.Cluster(orch.Client("http://127.0.0.1:9")).submit(job)
+
+
+def test_a_driver_key_without_an_effect_warns_at_the_line_that_submits() -> None:
+    job = {"ID": "x", "TaskGroups": [{"Name": "g", "Tasks": [TASK | IDLE_KEY]}]}
+    with pytest.warns(UserWarning, match="x: .*container_exists_attempts") as caught, pytest.raises(orch.OrchError):
         orch.Cluster(orch.Client("http://127.0.0.1:9")).submit(job)
     assert caught[0].filename == __file__
 
 
 @pytest.mark.slow
-async def test_driver_config_typo_is_reported_once(address: str, caplog: pytest.LogCaptureFixture) -> None:
-    task = {**TASK, "Config": {"comand": "/bin/true"}, "Resources": {"MemoryMB": 32, "MemoryMaxMB": 64}}
+async def test_a_driver_key_without_an_effect_is_reported_once(address: str, caplog: pytest.LogCaptureFixture) -> None:
+    task = {**TASK, **IDLE_KEY, "Resources": {"MemoryMB": 32, "MemoryMaxMB": 64}}
     job = {"ID": "typo", "TaskGroups": [{"Name": "g", "Count": 0, "Tasks": [task]}]}
     with pytest.warns(UserWarning, match="typo: "):
         await asyncio.to_thread(orch.Cluster(orch.Client(address)).submit, job)
-    assert "comand" not in caplog.text
+    assert "container_exists_attempts" not in caplog.text
     assert "memory_max" in caplog.text
 
 

@@ -210,7 +210,7 @@ def _specification(call: Call, where: str) -> dict[str, Any]:
     data = read_block(where.removeprefix("@"), "variable", is_json=form == "json")
     data.pop("Lock", None)  # `var get` prints the lock, and only `var lock` changes it
     keys = {field: key for key, field in _FIELDS.items()}
-    data = checked(call, {keys.get(key, key): value for key, value in data.items()}, SCHEMA)
+    data = checked({keys.get(key, key): value for key, value in data.items()}, SCHEMA)
     return {_FIELDS[key]: value for key, value in data.items()}
 
 

@@ -74,7 +74,7 @@ def located(text: str, found: JobFile, *, are_warnings: bool = False) -> tuple[P
     here = [one for one in checked_here(found, in_new_cluster=True) if one.is_warning == are_warnings]
     problems: dict[Problem, None] = {}
     for point in _points(text):
-        if are_warnings and any(point.endswith(f": {known.message}") for known in found.warnings):
+        if any(point.endswith(f": {known.message}") for known in found.warnings):
             continue  # found while parsing, with its position
         matching = [one for one in here if one.message.startswith(point)]
         problems |= dict.fromkeys(matching or [Problem(point, file=found.name, is_warning=are_warnings)])

@@ -34,7 +34,7 @@ FILE_FLAGS: Final = (
 FLAGS: Final = (
     *FILE_FLAGS,
     option("vault-namespace", "Set the job's Vault namespace.", value="name"),
-    option("consul-namespace", "Set the job's Consul namespace.", value="name"),
+    option("consul-namespace", "Set the job's Consul namespace. Only `default` is accepted.", value="name"),
     POLICY_OVERRIDE,
 )
 """The flags of the commands that send the job to a cluster."""
@@ -53,15 +53,15 @@ def read_job(call: Call, where: str) -> JobFile:
         raise Failure(f'Error: cannot read the job file "{where}": {detail}') from None
     if call.on("json") or (call.program != "nomad" and _is_of_api(source)):
         for name in filter(call.has, ("var", "var-file")):
-            call.warn(f"Warning: -{name} has no effect: a job in API JSON has no input variables.")
+            raise Failure(f"Error: a job in API JSON has no input variables: remove -{name}, and edit the file")
         found = _of_json(source, STDIN if where == "-" else where)
         _with_flags(call, found.job)
         return found
     return _of_hcl(call, source, where)
 
 
-def reject_unsafe(call: Call, found: JobFile) -> None:
-    """Raises: Failure if the job uses a driver setting that orch does not support and cannot safely ignore."""
+def reject_wrong_configs(call: Call, found: JobFile) -> None:
+    """Raises: Failure if a built-in driver would reject a `config` block, or ignore a setting that matters."""
     if not all(one.is_warning for one in found.warnings):
         raise Failure(format_problems(call, found.warnings, found.name))
 
@@ -97,7 +97,7 @@ def _of_json(source: bytes, name: str) -> JobFile:
     if not isinstance(job, dict):
         raise Failure(f"Error: {name} does not contain a job: expected a JSON object")
     try:
-        warnings = tuple(_driver_warnings(job, name))
+        warnings = tuple(_driver_problems(job, name))
     except AttributeError, TypeError:  # the JSON has the wrong shape, which validation reports with its place
         warnings = ()
     return JobFile(job, {"Source": source.decode(), "Format": "json"}, name, warnings)
@@ -117,7 +117,7 @@ def _of_hcl(call: Call, source: bytes, where: str) -> JobFile:
     name = "stdin.hcl" if where == "-" else Path(where).name if "://" in where else where
     parsed = parse_file(source, name, inputs, host_at(base))
     if parsed.job is not None and parsed.is_valid:
-        warnings = tuple(_driver_warnings(parsed.job, name))
+        warnings = tuple(_driver_problems(parsed.job, name))
         return JobFile(_with_flags(call, parsed.job), parsed.submission, name, parsed.problems + warnings)
     if call.program != "nomad":
         from orch.model.spec.load import all_problems
@@ -128,12 +128,12 @@ def _of_hcl(call: Call, source: bytes, where: str) -> JobFile:
     raise Failure(f"Error: the job file {where} is invalid:\n{wrong}")
 
 
-def _driver_warnings(job: Mapping[str, Any], name: str) -> Iterator[Problem]:
-    """Problems in `config` blocks. Servers only warn of these, so the task would fail on its node."""
-    from orch.drivers.configs import config_warnings
+def _driver_problems(job: Mapping[str, Any], name: str) -> Iterator[Problem]:
+    """The problems in `config` blocks, with their positions."""
+    from orch.drivers.configs import config_problems
     from orch.model.spec.files.places import located, place_of
 
-    for problem in config_warnings(job):
+    for problem in config_problems(job):
         where = place_of(job, problem.path)
         yield replace(problem, file=name) if where is None else located(problem, where)
 

@@ -53,11 +53,11 @@ def namespace_request(call: Call, where: str) -> dict[str, Any]:
     except BadSetting as error:
         raise Failure(f"Error: cannot read {where}:{_line_of(text, error.keys)}: {error}") from None
     if "Name" in data:
-        check_api_json(call, {key: data[key] for key in data if key not in ("FairShareWeight", "Policy")}, "Namespace")
+        check_api_json({key: data[key] for key in data if key not in ("FairShareWeight", "Policy")}, "Namespace")
         if data.get("FairShareWeight", 1) is None:  # the API would keep the stored weight
             data["FairShareWeight"] = 1
         return data | rules
-    data = checked(call, data, SCHEMA)
+    data = checked(data, SCHEMA)
     request: dict[str, object] = {
         "Name": data.get("name"),
         "Description": data.get("description", ""),

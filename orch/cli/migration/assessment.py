@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
 from orch.common.interfaces import LogFiles, TaskConfig
-from orch.drivers.configs import CONFIGS, config_warnings
+from orch.drivers.configs import CONFIGS, config_problems
 from orch.drivers.containers.mounts import container_mounts
 from orch.drivers.containers.policy import ContainerPolicy, rejections
 from orch.drivers.policy import UNPRIVILEGED_CAPS, capability_names
@@ -58,8 +58,8 @@ def assess(job: responses.Job) -> Assessment:
     if prepared.unreadable:
         return Assessment(tuple(blockers), (), ())
     warnings = [str(one) for one in prepared.problems if one.is_warning]
-    for problem in config_warnings(job):  # a driver rejects a wrong key when the task starts
-        (warnings if problem.is_ignored else blockers).append(str(problem))
+    for problem in config_problems(job):
+        (warnings if problem.is_warning else blockers).append(str(problem))
     needs = list(_job_needs(job))
     for group in job.get("TaskGroups") or ():
         blockers += _group_blockers(group)

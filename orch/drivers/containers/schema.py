@@ -2,7 +2,7 @@
 
 from typing import Annotated, Final, Required, TypedDict
 
-from orch.drivers.schema import HARMLESS, Field, Harmless, fields_of
+from orch.drivers.schema import HARMLESS, Field, Harmless, fields_of, is_true
 
 _VOLUMES: Final = Field(gate="{driver}.volumes.enabled")
 _PRIVILEGED: Final = Field(gate="{driver}.privileged.enabled")
@@ -54,7 +54,13 @@ class Auth(TypedDict, total=False):
 
 
 class PodmanAuth(Auth, total=False):
-    tls_verify: Annotated[Harmless[bool], Field(unsupported="list insecure registries in the host's registries.conf")]
+    tls_verify: Annotated[
+        Harmless[bool],
+        Field(
+            unsupported="list insecure registries in the host's registries.conf",
+            changes_behaviour=lambda value: not is_true(value),
+        ),
+    ]
 
 
 class Logging(TypedDict, total=False):
@@ -150,7 +156,9 @@ class DockerConfig(CommonConfig, total=False):
 
 class PodmanConfig(CommonConfig, total=False):
     apparmor_profile: Annotated[str, _SECURITY, "AppArmor profile of the container."]
-    init_path: Annotated[Harmless[str], Field(unsupported="set init_path in the host's containers.conf")]
+    init_path: Annotated[
+        Harmless[str], Field(unsupported="set init_path in the host's containers.conf", changes_behaviour=bool)
+    ]
     memory_reservation: Annotated[Harmless[str], "Soft memory limit, such as `512m`."]
     memory_swap: Annotated[Harmless[str], "Limit of memory and swap together, such as `2g`."]
     memory_swappiness: Annotated[Harmless[int], "0 to 100; how readily the kernel swaps the container's pages."]

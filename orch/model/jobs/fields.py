@@ -52,7 +52,7 @@ class About(NamedTuple):
     replaces_tasks: bool = False
     """Whether a change is a destructive update (R-247)."""
     unsupported: str = ""
-    """For a field that has no effect in orch: the advice that its warning gives."""
+    """For a field that orch does not store as written: the advice that its error or warning gives."""
     form: Literal["block", "attribute", "either"] = "block"
     """Whether a job file writes a map as `meta { a = 1 }` or as `meta = { a = 1 }`."""
     is_label: bool = False

@@ -38,7 +38,7 @@ class VaultConfig(JobBlock):
 
     class Input:
         policies: Items[str] = about(
-            unsupported="Tasks log in with a workload identity: attach the policies to the Vault `role`."
+            unsupported="Tasks log in with a workload identity: attach the policies to a Vault role, and set `role`."
         )
 
 

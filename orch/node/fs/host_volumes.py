@@ -28,12 +28,12 @@ MAX_MODE: Final = 0o177777
 MAX_ID: Final = 2**32 - 1
 
 
-def parameter_warning(plugin: str, parameters: Iterable[str]) -> str:
-    """Names the parameters that have no effect; empty if there are none, or if only the plugin can tell."""
+def parameter_problem(plugin: str, parameters: Iterable[str]) -> str:
+    """Names the parameters that the plugin does not know; empty if there are none, or if only the plugin can tell."""
     unknown = ", ".join(quoted(name) for name in parameters if name not in PARAMETERS)
     if plugin != PLUGIN or not unknown:
         return ""
-    return f"The plugin {PLUGIN} ignores {unknown}: its parameters are {', '.join(PARAMETERS)}"
+    return f"The plugin {PLUGIN} does not know {unknown}: its parameters are {', '.join(PARAMETERS)}"
 
 
 @final

@@ -1,15 +1,31 @@
-"""Warnings about the `config` blocks of a submitted job. Only a node can reject a configuration."""
+"""Checks the `config` blocks of a submitted job against the built-in drivers. Only its node can check a plugin's."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from itertools import islice
-from typing import Any, Final
+from dataclasses import replace
+from typing import Any, Final, NamedTuple
 
 from orch.drivers.configs import CONFIGS, task_problems
-from orch.model.spec.intake.prepare import add_warnings
+from orch.model.spec.faults import Fault
+from orch.model.spec.intake.prepare import PreparedJob
 
-MAX_WARNINGS: Final = 50
+MAX_MESSAGES: Final = 50
+
+
+class ConfigFindings(NamedTuple):
+    """What the built-in drivers would reject in a job, and the keys that they ignore without harm."""
+
+    errors: tuple[str, ...]
+    warnings: tuple[str, ...]
+
+    def added_to(self, prepared: PreparedJob) -> PreparedJob:
+        """The job's other errors and warnings, followed by these."""
+        return replace(
+            prepared,
+            faults=(*prepared.faults, *(Fault(text, "") for text in self.errors)),
+            warned=(*prepared.warned, *(Fault(text, "") for text in self.warnings)),
+        )
 
 
 def knows_every_driver(document: object) -> bool:
@@ -17,18 +33,28 @@ def knows_every_driver(document: object) -> bool:
     return all(field_of(task, "driver") in CONFIGS for _, task in tasks_of(document))
 
 
-def with_driver_warnings(warnings: str, document: object) -> str:
-    """A response's `Warnings`, with what the built-in drivers will reject or ignore in a job's JSON."""
-    messages = list(islice(_messages(document), MAX_WARNINGS + 1))
-    if len(messages) > MAX_WARNINGS:
-        messages[-1] = "The config blocks have more problems than are listed here"
-    return add_warnings(warnings, messages)
+def check_configs(document: object) -> ConfigFindings:
+    """The findings for a job's JSON."""
+    errors: list[str] = []
+    warnings: list[str] = []
+    for text, is_error in _messages(document):
+        (errors if is_error else warnings).append(text)
+        if len(errors) > MAX_MESSAGES:
+            break
+    return ConfigFindings(_bounded(errors), _bounded(warnings))
 
 
-def _messages(document: object) -> Iterator[str]:
+def _bounded(messages: list[str]) -> tuple[str, ...]:
+    if len(messages) <= MAX_MESSAGES:
+        return tuple(messages)
+    return (*messages[:MAX_MESSAGES], "The config blocks have more problems than are listed here")
+
+
+def _messages(document: object) -> Iterator[tuple[str, bool]]:
     for group, task in tasks_of(document):
-        for wrong, _ in task_problems(field_of(task, "driver") or "", field_of(task, "config") or {}):
-            yield f'Task "{field_of(task, "name")}" of group "{field_of(group, "name")}": {wrong.text}'
+        modes = [field_of(network, "mode") for network in field_of(group, "networks") or ()]
+        for wrong, is_error in task_problems(field_of(task, "driver") or "", field_of(task, "config") or {}, modes):
+            yield f'Task "{field_of(task, "name")}" of group "{field_of(group, "name")}": {wrong.text}', is_error
 
 
 def tasks_of(document: object) -> Iterator[tuple[object, object]]:

@@ -13,7 +13,7 @@ from orch.common.limits.deadlines import PathHangs
 from orch.common.storage.node_db import NodeDatabase
 from orch.model.errors import Conflict, OrchError, UserError
 from orch.node.fs import host_volumes, volume_plugins
-from orch.node.fs.host_volumes import HostVolumes, parameter_warning
+from orch.node.fs.host_volumes import HostVolumes, parameter_problem
 from orch.node.fs.volume_plugins import HostVolumeRequest
 from tests.support.cases import cases
 from tests.support.thread_calls import calls_of
@@ -143,13 +143,13 @@ def test_a_volume_left_by_a_killed_plugin_can_still_be_deleted(tmp_path: Path) -
 
 
 @cases(
-    "plugin, parameters, warning",
+    "plugin, parameters, problem",
     known=("mkdir", ["mode", "uid", "gid"], ""),
-    unknown=("mkdir", ["mode", "size"], 'The plugin mkdir ignores "size"'),
+    unknown=("mkdir", ["mode", "size"], 'The plugin mkdir does not know "size"'),
     external_plugin=("lvm", ["size"], ""),
 )
-def test_the_warning_about_parameters(plugin, parameters, warning):
-    assert parameter_warning(plugin, parameters).partition(":")[0] == warning
+def test_the_problem_with_parameters(plugin, parameters, problem):
+    assert parameter_problem(plugin, parameters).partition(":")[0] == problem
 
 
 def hang(path, *_):

@@ -1,4 +1,4 @@
-"""The API warns of a bad driver configuration, and claims only the checks that it made."""
+"""The API rejects a bad driver configuration, and claims only the checks that it made."""
 
 from __future__ import annotations
 
@@ -9,8 +9,9 @@ from typing import Any
 
 import pytest
 
+from orch.model.errors import OrchError
 from orch.sdk.client.sync_client import Client
-from orch.server.api.driver_checks import MAX_WARNINGS, with_driver_warnings
+from orch.server.api.driver_checks import MAX_MESSAGES, check_configs
 
 SLIP = 'Task "t" of group "g": The driver has no setting "comand". Did you mean "command"?'
 
@@ -19,10 +20,25 @@ def job(driver: str, config: dict[str, Any]) -> dict[str, Any]:
     return {"ID": "slip", "taskgroups": [{"Name": "g", "Tasks": [{"Name": "t", "Driver": driver, "config": config}]}]}
 
 
+@pytest.mark.parametrize("path", ["/v1/job/slip/plan", "/v1/jobs"])
+def test_a_misspelt_key_is_rejected_with_the_other_errors(client: Client, path: str) -> None:
+    with pytest.raises(OrchError, match="priority") as rejection:
+        client.put(path, {"Job": job("exec", {"comand": "true"}) | {"Priority": 1000}})
+    assert SLIP in str(rejection.value)
+    with pytest.raises(OrchError, match="comand"):
+        client.put(path, {"Job": job("exec", {"comand": "true"})})
+    assert not client.get("/v1/jobs", prefix="slip").data
+
+
+def test_validation_lists_a_misspelt_key(client: Client) -> None:
+    assert client.put("/v1/validate/job", {"Job": job("exec", {"comand": "true"})}).data["ValidationErrors"] == [SLIP]
+
+
 @pytest.mark.parametrize("path", ["/v1/validate/job", "/v1/job/slip/plan", "/v1/jobs"])
-def test_a_misspelt_key_is_a_warning(client: Client, path: str) -> None:
-    for config, expected in (({"comand": "true"}, f"1 warning:\n\n* {SLIP}"), ({"command": "${meta.program}"}, "")):
-        assert client.put(path, {"Job": job("exec", config)}).data["Warnings"] == expected
+def test_a_key_without_an_effect_is_a_warning(client: Client, path: str) -> None:
+    config = {"image": "a", "container_exists_attempts": 3, "pids_limit": "${meta.pids}"}
+    warnings = client.put(path, {"Job": job("docker", config)}).data["Warnings"]
+    assert warnings.startswith('1 warning:\n\n* Task "t" of group "g": "container_exists_attempts" is not supported')
     client.delete("/v1/job/slip", purge=True)
 
 
@@ -32,14 +48,15 @@ def test_a_plugins_configuration_is_not_called_validated(client: Client, driver:
     assert response["DriverConfigValidated"] is is_checked
 
 
-def test_the_warnings_are_bounded_and_counted_with_the_others() -> None:
-    text = with_driver_warnings("1 warning:\n\n* other", job("exec", {f"key{number}": 1 for number in range(999)}))
-    assert text.startswith(f"{MAX_WARNINGS + 2} warnings:\n\n* other\n* Task")
-    assert text.endswith("more problems than are listed here")
+def test_the_errors_are_bounded() -> None:
+    errors = check_configs(job("exec", {f"key{number}": 1 for number in range(999)})).errors
+    assert len(errors) == MAX_MESSAGES + 1
+    assert errors[-1].endswith("more problems than are listed here")
 
 
-def test_the_cli_shows_the_warning_once(address: str, tmp_path: Path) -> None:
+def test_the_cli_shows_the_error_once(address: str, tmp_path: Path) -> None:
     file = tmp_path / "slip.hcl"
     file.write_text('job "slip" {\ngroup "g" {\ntask "t" {\ndriver = "exec"\nconfig { comand = "true" }\n}\n}\n}\n')
     command = [str(Path(sys.executable).with_name("orch")), "job", "validate", f"-address={address}", str(file)]
-    assert subprocess.run(command, capture_output=True, text=True, check=True).stderr.count("has no setting") == 1
+    ran = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert (ran.returncode, ran.stderr.count("has no setting")) == (1, 1)

@@ -27,10 +27,12 @@ EVERYWHERE: Final = (
     Differs("*", "$.body*IdentitySigningKeyID", "nodes prove who they are by a secret, not by a signed identity"),
 )
 """Where orch differs on purpose in any scenario."""
+NOT_PLAYED: Final = {
+    "client_behaviour/config_invalid": "orch rejects a job with an unknown driver key, so no task fails on a node",
+}
 DIFFERS: Final = (
     Differs("variables", "$.*", "variables can be filtered by their path", step=28),
     Differs("http_errors", "$.*", "another origin needs a token to read variables", step=45),
-    Differs("client_behaviour/config_invalid", "$.body.Warnings", "orch warns of an unknown driver key", step=0),
     Differs("event_stream", "$.body*", "a plan that is accepted in full ends its evaluation in one write", step=9),
     *(Differs("enterprise_answers", "$.*", "orch has quotas", step=step) for step in range(6)),
     *(Differs("enterprise_answers", "$.text", UNSUPPORTED, step=step) for step in (*range(6, 12), 13)),
@@ -88,7 +90,7 @@ def _scenarios(family: str) -> Iterator[dict[str, Any]]:
     player = load_player()
     for path in sorted(files(family, "*.json"), key=lambda path: -path.stat().st_size):
         for scenario in () if path.stem == "cli" else player.scenarios_in(path):
-            if scenario.get("profile", "plain") == "plain":
+            if scenario.get("profile", "plain") == "plain" and scenario["id"] not in NOT_PLAYED:
                 yield scenario
 
 

@@ -65,7 +65,6 @@ _ERRORS: Final = {
 _TASK_EVENTS: Final = {
     "artifacts": (14, 25, 44, 47),
     "command_missing": (2,),
-    "config_invalid": (2,),
     "config_unknown_reference": (2,),
     "template_broken": (2,),
     "template_change_script": (9,),

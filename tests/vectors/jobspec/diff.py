@@ -26,7 +26,7 @@ HIDDEN: Final = (
 DIFFERS: Final = {
     f"diff-{number:03}": "orch shows changes that Nomad's plan omits: spreads, lifecycle, restart, check args, and more"
     for number in HIDDEN
-}
+} | {"diff-083": "max_client_disconnect is translated, so it changes the job"}
 
 LISTS: Final = frozenset({"Fields", "Objects", "TaskGroups", "Tasks", "Updates", "Annotations"})
 

@@ -16,6 +16,7 @@ from orch.model.spec.files.to_hcl import to_hcl
 from orch.model.spec.intake.prepare import from_api_json, prepare
 from orch.model.spec.intake.server import to_job
 from orch.model.spec.intake.submission import API_VARIABLES
+from orch.model.spec.intake.superseded import SUCCESSORS
 from tests.support.vectors import Case, cases, check_cases, files, load
 from tests.vectors.jobspec.language import Files, unlisted
 from tests.vectors.jobspec.shared import compare
@@ -24,6 +25,10 @@ DIFFERS: Final[dict[str, str]] = {
     "constraints_every_form": "`set_contains_any` and `_all` of a constraint count; Nomad reads and forgets them",
     "group_level_vault_secret": "a group's secret reaches every task; Nomad gives a task its own one twice instead",
     "crlf_newlines": "a heredoc gets LF line ends; Nomad keeps the CRs, which break scripts",
+    **dict.fromkeys(
+        ("durations_zoo", "durhcl-shutdown_delay-04", "durhcl-shutdown_delay-05"),
+        "a small duration without a unit is an error; Nomad reads nanoseconds",
+    ),
     "err-178": "an affinity weight of 300 is an error; Nomad makes it 44",
     "err-278": "locals that refer to one another are also named as what they are",
 }
@@ -65,10 +70,18 @@ def test_defaults_are_filled_in_as_recorded() -> None:
 
 def test_servers_keep_jobs_as_recorded() -> None:
     def check(case: Case) -> str | None:
-        job = to_job(canonicalize(case["parsed"]))
+        job = to_job(canonicalize(without_superseded(case["parsed"])))
         return compare(case["server"], job.to_json()) or (None if Job.model_validate(job.to_json()) == job else "types")
 
     check_cases([case for case in job_files() if "server" in case], check, {})
+
+
+def without_superseded(job: dict[str, Any]) -> dict[str, Any]:
+    """Nomad drops these fields, and orch translates them. Most generated files have some, so they are not listed."""
+    job = plain(job)
+    for block in (*(job["TaskGroups"] or ()), *filter(None, values_of(job, "LogConfig"))):
+        block.update({name: None for _, name in SUCCESSORS if name in block})
+    return job
 
 
 def where(place: Range | dict[str, Any] | None) -> tuple[int, int] | None:

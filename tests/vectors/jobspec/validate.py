@@ -11,7 +11,7 @@ from tests.support.vectors import Case, cases, check_cases, documents
 from tests.vectors.jobspec.shared import compare, server, with_settings
 from tests.vectors.jobspec.wording import compare_messages
 
-WARNED: Final = (*range(146, 154), 404, 405, 509, 590, 591, 592, 620, 699, 788)
+WARNED: Final = (404, 405, 509, 590, 591, 592, 620, 788)
 IN_MESH: Final = {f"val-{number}" for number in (
     548, 550, 552, 555, 556, 558, 559, 560, 561, 563, 564, 565, 566, 568, 569, 571, 572, 574, 575,
 )}  # fmt: skip
@@ -27,7 +27,11 @@ DIFFERS: Final[dict[str, str]] = {
         for number in (2, 5, 6, 7, 11, 12, 14, 18, 22, 24, 26, 29, 31, 34, 35, 36, 38, 40, 41, 42, 43)
     },
     "val-346": "a negative port is rejected",
-    **dict.fromkeys(("val-378", "val-510", "val-511", "val-652"), "a name that refers to nothing gives a warning"),
+    **{f"val-{number}": "the fields that `disconnect` has replaced are translated" for number in range(146, 154)},
+    **dict.fromkeys(("val-378", "val-510", "val-511"), "a service with an unknown port label is rejected"),
+    "val-652": "a name that refers to nothing gives a warning",
+    "val-699": "Vault policies without a role are rejected: the token would have other policies",
+    **dict.fromkeys(("val-735", "val-736", "val-762"), "a volume or a mount that Nomad drops is rejected"),
 }
 
 VALIDATE = "validate*.json"

@@ -32,6 +32,8 @@ def dispatch(call: Call) -> int:
 
     The optional second argument is the payload: a file, or - for standard input.
     """
+    if call.on("detach") and call.on("wait"):
+        raise Failure("-detach cannot be combined with -wait")
     job_id, namespace = find_job(call, call.args[0], block="parameterized", fits=lambda job: job["ParameterizedJob"])
     request = {
         "JobID": job_id,
@@ -48,8 +50,6 @@ def dispatch(call: Call) -> int:
     facts = [("Dispatched Job ID", child)]
     facts += [("Evaluation ID", short(eval_id, call.on("verbose")))] if eval_id else []
     call.say(pairs(facts))
-    if call.on("detach") and call.on("wait"):
-        call.warn("Warning: -wait has no effect with -detach.")
     if call.on("detach") or not (eval_id or call.on("wait")):
         return 0
     call.hint("This job in the web UI", f"jobs/{quote(child, safe='')}@{namespace}", end="\n")

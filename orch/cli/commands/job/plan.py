@@ -14,7 +14,7 @@ from orch.cli.display.shapes import shown
 from orch.cli.display.tables import placement_failures
 from orch.cli.display.wrong_file import JobFile, show_warnings, showing_places
 from orch.cli.failure import Failure
-from orch.cli.files.jobfile import FLAGS, place_of, read_job, reject_unsafe
+from orch.cli.files.jobfile import FLAGS, place_of, read_job, reject_wrong_configs
 from orch.model import responses
 from orch.sdk.client import api
 from orch.task.pasting import shell_command
@@ -50,7 +50,7 @@ def plan(call: Call) -> int:
         if call.on("json-output") and call.text("t"):
             raise Failure("-json-output and -t cannot be combined")
         found = read_job(call, call.args[0])
-        reject_unsafe(call, found)
+        reject_wrong_configs(call, found)
         body = {"Job": found.job, "Diff": call.on("diff"), "PolicyOverride": call.on("policy-override")}
         with call.trying("Error: cannot plan the job"), showing_places(call, found):
             asked = body | {"Explain": True} if call.on("explain") else body

@@ -12,7 +12,7 @@ from orch.cli.display.monitor import monitor
 from orch.cli.display.render import as_json, go_duration, moment
 from orch.cli.display.wrong_file import JobFile, show_warnings, showing_places
 from orch.cli.failure import Failure, said
-from orch.cli.files.jobfile import FLAGS, place_of, read_job, reject_unsafe
+from orch.cli.files.jobfile import FLAGS, place_of, read_job, reject_wrong_configs
 from orch.model import responses
 from orch.model.error_codes import ErrorCode
 from orch.model.errors import OrchError
@@ -44,12 +44,12 @@ def run(call: Call) -> int:
     """
     waits = call.on("wait") or call.on("logs")
     if waits and call.on("detach"):
-        call.warn("Warning: -wait and -logs have no effect with -detach.")
+        raise Failure("-detach cannot be combined with -wait or -logs")
     found = read_job(call, call.args[0])
     if call.on("output"):
         call.say(as_json({"Job": found.job}))
         return 0
-    reject_unsafe(call, found)
+    reject_wrong_configs(call, found)
     place = place_of(found.job)
     job_id = str(found.job.get("ID") or "")
     with showing_places(call, found):

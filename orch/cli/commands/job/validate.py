@@ -5,7 +5,7 @@ from __future__ import annotations
 from orch.cli.command import Call, command
 from orch.cli.display.wrong_file import JobFile, checked_here, format_problems, located
 from orch.cli.failure import has_responded
-from orch.cli.files.jobfile import FLAGS, place_of, read_job, reject_unsafe
+from orch.cli.files.jobfile import FLAGS, place_of, read_job, reject_wrong_configs
 from orch.model import responses
 from orch.model.errors import SystemFailure
 from orch.sdk.client import api
@@ -27,7 +27,7 @@ def validate(call: Call) -> int:
                 raise
             response = None
     if call.program == "nomad":
-        reject_unsafe(call, found)
+        reject_wrong_configs(call, found)
         return _print_for_scripts(call, response or _validate_locally(found))
     if response is None:
         call.warn(call.colour(f"Checked without a cluster: no server responds at {call.client.address}.\n", "33"))

@@ -110,9 +110,9 @@ def apply(call: Call) -> None:
     """
     pool = read_block(call.args[0], "node_pool", is_json=call.on("json"))
     if "Name" in pool:
-        check_api_json(call, pool, "NodePool")
+        check_api_json(pool, "NodePool")
     else:
-        pool = checked(call, pool, SCHEMA)
+        pool = checked(pool, SCHEMA)
     config = pool.get("scheduler_config")
     request = {
         "Name": pool.get("name", pool.get("Name")),

@@ -24,9 +24,9 @@ SECRET = option("secret", "Secret to pass to the CSI plugin. Repeatable.", (), "
 def _put(call: Call, verb: str, done: str) -> None:
     data = read_block(call.args[0], "volume")
     if str(data.get("type")) in SCHEMAS and not {"ID", "Name", "PluginID"} & data.keys():  # not API JSON
-        data = checked(call, data, SCHEMAS[data["type"]])
+        data = checked(data, SCHEMAS[data["type"]])
     elif data.get("Type") in ("host", "csi"):
-        check_api_json(call, data, "HostVolume" if data["Type"] == "host" else "CSIVolume")
+        check_api_json(data, "HostVolume" if data["Type"] == "host" else "CSIVolume")
     match kind := data.get("type", data.get("Type", "")):
         case "host":
             _put_host(call, host_volume(data, call.namespace), verb, done)

@@ -21,6 +21,8 @@ DURATION: Final = "Wrong duration: "
 NO_DURATION: Final = f"{DURATION}the value is null"
 UNKNOWN: Final = "the value depends on an earlier error"
 """Reported with the error that made the value unknown. It is hidden when that error is shown."""
+SHORTEST_BARE_DURATION: Final = 100 * MILLISECOND
+"""A smaller number is meant as seconds or milliseconds. Even a day in milliseconds is below this many nanoseconds."""
 _TYPES: Final = {"text": STRING, "bool": BOOL, "texts": list_of(STRING)}
 
 
@@ -35,11 +37,7 @@ def read_value(field: Field, expression: Expression, scope: Scope, *, into: Diag
     if in_map and value.type.kind in (Kind.OBJECT, Kind.MAP):
         value = tuple_value([value])
     try:
-        read = _to_field(field, value)
-        if field.item == "duration" and value.type == NUMBER and 0 < value.raw < MILLISECOND:
-            detail = f'Without a unit, {value.raw} is that many nanoseconds. For seconds write "{value.raw}s".'
-            into.warning("Duration without a unit", detail, expression.range)
-        return read
+        return _to_field(field, value)
     except ValueError as error:
         detail = str(error)
         if not detail.startswith(DURATION):
@@ -100,5 +98,10 @@ def _duration(value: Value) -> int:
         except ValueError as error:
             raise ValueError(f"{DURATION}{error}") from None
     if value.type == NUMBER:
-        return whole_number("duration", value.raw)
+        number = whole_number("duration", value.raw)
+        if 0 < number < SHORTEST_BARE_DURATION:
+            raise ValueError(
+                f'{DURATION}without a unit, {number} is that many nanoseconds; for seconds write "{number}s"'
+            )
+        return number
     raise ValueError(f'expected a duration such as "90s", got {value.type.name()}')

@@ -19,7 +19,8 @@ from orch.model.spec.intake.server import to_job
 from orch.model.spec.intake.settings import ServerSettings
 from orch.model.spec.read_json import read_job
 from orch.model.spec.validate import validate, warn
-from orch.model.spec.validate.unsupported import warn_unsupported
+from orch.model.spec.validate.references import check_port_labels
+from orch.model.spec.validate.unsupported import report, unsupported_in
 
 MAX_JOB_BYTES: Final = (8 << 20) - (4 << 10)
 """A stored job must fit into one Raft log entry, with its evaluation."""
@@ -94,7 +95,7 @@ def prepare(document: Any, settings: ServerSettings | None = None) -> PreparedJo
 
 
 def prepare_job(job: Job, settings: ServerSettings, written: Mapping[str, Any] | None = None) -> PreparedJob:
-    """The same for a job in the server's form. `written` is its JSON before obsolete fields were dropped."""
+    """The same for a job in the server's form. `written` is the JSON of a submission, which has more checks."""
     stopped, found, warned = Faults(), Faults(), Faults()
     job = mutate(run_meta.at_level(job, settings.level), settings, into=stopped)
     if faults := stopped.freeze():
@@ -103,7 +104,11 @@ def prepare_job(job: Job, settings: ServerSettings, written: Mapping[str, Any] |
     if (size := len(pack(job))) > MAX_JOB_BYTES:
         found.add(f"the job has {size} bytes, and at most {MAX_JOB_BYTES} are allowed: move data into artifacts")
     warn(job, settings, into=warned)
-    warn_unsupported(written or {}, into=warned)
+    if written is not None:
+        unsupported = unsupported_in(written)
+        report(unsupported, errors=True, into=found)
+        report(unsupported, errors=False, into=warned)
+        check_port_labels(job, into=found)
     faults = found.freeze()
     is_denied = bool(faults) and breaks_policy(job, settings.namespaces.get(job.namespace))
     return PreparedJob(job, faults, warned.freeze(), breaks_policy=is_denied)

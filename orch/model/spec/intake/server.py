@@ -1,7 +1,7 @@
 """Converts a canonical job, as the client library sends it, to the `Job` that servers store.
 
-The conversion drops obsolete fields, fills in names that depend on a block's position, and treats empty maps and lists
-as absent, so that the difference does not create a new job version.
+The conversion translates or drops obsolete fields, fills in names that depend on a block's position, and treats empty
+maps and lists as absent, so that the difference does not create a new job version.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from orch.model.jobs.job import Job
 from orch.model.jobs.service import Identity
+from orch.model.spec.intake.superseded import translated
 from orch.model.spec.schema import SCHEMA, WORDS
 from orch.model.values import DEFAULT_NAMESPACE, json_name
 
@@ -73,10 +74,7 @@ def _ui(ui: Json) -> Json:
 def _group(group: Json, job: Json) -> Json:
     scaling = group["Scaling"]
     return {
-        **_without_empty(group, ("Meta",)),
-        "StopAfterClientDisconnect": None,  # this field and the next two are superseded by `disconnect`
-        "MaxClientDisconnect": None,
-        "PreventRescheduleOnLost": None,
+        **_without_empty(translated(group, "TaskGroup"), ("Meta",)),
         "Networks": _each(group["Networks"], _network),
         "Volumes": _volumes(group["Volumes"]),
         "Scaling": scaling and _scaling(scaling, job, {"Group": group["Name"]}),
@@ -87,7 +85,7 @@ def _group(group: Json, job: Json) -> Json:
 
 
 def _volumes(volumes: Json | None) -> Json | None:
-    """Silently drop volumes of an unknown type, as Nomad does."""
+    """Drop the volumes of an unknown type, which `validate/unsupported.py` reports."""
     if not volumes:
         return volumes
     return {name: volume for name, volume in volumes.items() if volume["Type"] in WORDS["VolumeRequest.Type"]}
@@ -139,6 +137,8 @@ def _service(service: Json, job: Json, task: str | None) -> Json:
 
 
 def _connect(connect: Json) -> Json:
+    if proxy_task := connect["SidecarTask"]:
+        connect = {**connect, "SidecarTask": _with_logs(proxy_task)}
     sidecar = connect["SidecarService"]
     if not sidecar or not sidecar["Proxy"]:
         return connect
@@ -157,7 +157,7 @@ def _task(task: Json, group: Json, job: Json) -> Json:
     vault, schedule = task["Vault"], task["Schedule"]
     place = {"Group": group["Name"], "Task": task["Name"]}
     return {
-        **_without_empty(task, ("Env", "Meta")),
+        **_without_empty(_with_logs(task), ("Env", "Meta")),
         "Identity": _own_identity(own[-1]),
         "Identities": [_identity(one) for one in identities if one["Name"] not in ("", DEFAULT_IDENTITY)]
         if identities
@@ -171,6 +171,11 @@ def _task(task: Json, group: Json, job: Json) -> Json:
         "Services": _each(task["Services"], lambda service: _service(service, job, task["Name"])),
         "ScalingPolicies": _each(task["ScalingPolicies"], lambda scaling: _scaling(scaling, job, place)),
     }
+
+
+def _with_logs(task: Json) -> Json:
+    logs = task["LogConfig"]
+    return {**task, "LogConfig": logs and translated(logs, "LogConfig")}
 
 
 def _identity(identity: Json) -> Json:

@@ -34,7 +34,7 @@ from orch.model.spec.load import parse_api
 from orch.model.tenants.shares import (
     NO_NAMESPACE,
 )
-from orch.server.api.driver_checks import knows_every_driver, with_driver_warnings
+from orch.server.api.driver_checks import check_configs, knows_every_driver
 
 SECONDS: Final = 20
 """The CPU time limit of one request."""
@@ -127,11 +127,10 @@ def validation_response(checked: PreparedJob) -> dict[str, Any]:
 def validate_job(document: object, settings: ServerSettings) -> dict[str, Any]:
     """Validate a job's JSON, with the `config` blocks of built-in drivers."""
     checked = prepare(document, settings)
-    response = validation_response(checked)
-    if not checked.unreadable:
-        response["DriverConfigValidated"] = knows_every_driver(document)
-        response["Warnings"] = with_driver_warnings(checked.warnings, document)
-    return response
+    if checked.unreadable:
+        return validation_response(checked)
+    response = validation_response(check_configs(document).added_to(checked))
+    return response | {"DriverConfigValidated": knows_every_driver(document)}
 
 
 def _validate(request: ValidateRequest) -> dict[str, Any]:

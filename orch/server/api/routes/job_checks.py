@@ -26,7 +26,6 @@ from orch.model.record import Record
 from orch.model.scheduling.evaluation import Evaluation
 from orch.model.values import DEFAULT_NAMESPACE
 from orch.model.work import WorkClass
-from orch.server.api.driver_checks import with_driver_warnings
 from orch.server.api.encoding.large import Deferred
 from orch.server.api.encoding.wire import full, time_or_null
 from orch.server.api.http import callers
@@ -37,7 +36,7 @@ from orch.server.api.http.query import Query, Rejected
 from orch.server.api.http.routes import ApiResponse, call
 from orch.server.api.http.worker_process import ParseRequest, ValidateRequest, run_in_worker, validate_job
 from orch.server.api.http.worker_process import parse as parse_file
-from orch.server.api.routes.job_writes import check_document, job_document, off_loop
+from orch.server.api.routes.job_writes import accept_configs, check_document, job_document, off_loop
 from orch.server.api.routes.multiregion import local_copy
 from orch.server.server import LARGE_JOB, Server
 
@@ -66,6 +65,7 @@ async def plan(server: Server, query: Query) -> Any:
     request = query.read(JobPlanRequest)
     read = partial(job_document, server, query, request.job, "plan-job")
     document = local_copy(server, await off_loop(query, read), is_plan=True)
+    configs = await accept_configs(server, query, document)
     checked = await asyncio.to_thread(check_ahead, document, server.context().job_settings(server.state()))
     queue = await read_queue(server) if request.explain else []
     async with dry_view(server, str(document["Namespace"])) as view:
@@ -90,7 +90,7 @@ async def plan(server: Server, query: Query) -> Any:
         evaluation=_without_hidden_victims(timed_eval(done.evaluation, took), server.state(), query.principal.acl),
         created=tuple(timed_eval(one, took) for one in done.created),
     )
-    warnings = await off_loop(query, partial(with_driver_warnings, prepared.warnings, document))
+    warnings = configs.added_to(prepared).warnings
     describe_plan = partial(_planned, done, query.principal.acl, with_diff=request.diff, warnings=warnings, now=now)
     shown = Deferred(lambda: describe_plan() | ({"Explanations": full(done.groups)} if request.explain else {}))
     index = done.existing.modify_index if done.existing else 0

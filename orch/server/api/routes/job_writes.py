@@ -30,8 +30,9 @@ from orch.model.responses.write_responses import (
     PeriodicForceResponse,
     WriteResponse,
 )
+from orch.model.spec.intake.prepare import add_warnings, prepare
 from orch.model.values import DEFAULT_NAMESPACE, DEFAULT_REGION
-from orch.server.api.driver_checks import with_driver_warnings
+from orch.server.api.driver_checks import ConfigFindings, check_configs
 from orch.server.api.encoding.bodies import Blob, Unsigned
 from orch.server.api.http.if_match import if_match, if_match_param
 from orch.server.api.http.permissions import STOP_JOB, somewhere, spaces
@@ -118,6 +119,15 @@ def check_document(job: Any) -> None:
         raise BadRequest(type_error)
 
 
+async def accept_configs(server: Server, query: Query, job: dict[str, Any]) -> ConfigFindings:
+    """The warnings of the built-in drivers. Raises: UserError with all of the job's errors, if a driver has one."""
+    configs = await off_loop(query, partial(check_configs, job))
+    if configs.errors:
+        settings = server.context().job_settings(server.state())
+        raise configs.added_to(await off_loop(query, partial(prepare, job, settings))).rejection()
+    return configs
+
+
 @call(
     "/v1/jobs",
     "/v1/job/{job_id:.*}",
@@ -131,6 +141,7 @@ async def register(server: Server, query: Query) -> JobRegisterResponse:
     job = await off_loop(query, partial(job_document, server, query, request.job, "register-job"))
     check_priority(request.eval_priority)
     check_kill_timeout(job, server.state())
+    configs = await accept_configs(server, query, job)
     if run_documents.has_new_fields(job) and await server.upgrades.level() < run_meta.BLOCK_LEVEL:
         job = await off_loop(query, partial(run_documents.with_keys, job))  # the leader may run release 0.6.0
     fields: dict[str, Any] = asdict(request) | {"job": job}
@@ -147,8 +158,7 @@ async def register(server: Server, query: Query) -> JobRegisterResponse:
     else:
         multiregion.check_not_away(server.state(), registration.namespace, registration.job_id)
         response = await ask(server, registration)
-    warnings = response["Warnings"]
-    return {**response, "Warnings": await off_loop(query, partial(with_driver_warnings, warnings, job))}
+    return {**response, "Warnings": add_warnings(response["Warnings"], configs.warnings)}
 
 
 async def off_loop[T](query: Query, work: Callable[[], T]) -> T:

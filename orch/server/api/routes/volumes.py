@@ -23,12 +23,12 @@ from orch.core.operations.volumes import (
 )
 from orch.core.state.snapshot import Snapshot
 from orch.model import responses
-from orch.model.errors import OrchError
+from orch.model.errors import BadRequest, OrchError
 from orch.model.record import Record
 from orch.model.responses.write_responses import WriteResponse
 from orch.model.volumes.volume import HostVolume
 from orch.model.work import WorkClass
-from orch.node.fs.host_volumes import parameter_warning
+from orch.node.fs.host_volumes import parameter_problem
 from orch.server.api.encoding.stubs import alloc_stub
 from orch.server.api.encoding.wire import full
 from orch.server.api.http.idempotency import first_reply, kept
@@ -144,9 +144,7 @@ def _wanted(server: Server, query: Query, capability: str) -> HostVolume:
 
 
 def _registered(reply: RegisteredVolume) -> Any:
-    volume = kept(reply.volume)
-    warning = parameter_warning(volume.plugin_id, volume.parameters or ())
-    return {"Volume": volume_json(volume), "Warnings": warning, "Index": reply.index}
+    return {"Volume": volume_json(kept(reply.volume)), "Warnings": "", "Index": reply.index}
 
 
 @call(
@@ -161,6 +159,8 @@ async def create(server: Server, query: Query) -> Any:
     if reply := await first_reply(server, RegisterHostVolume):
         return _registered(reply)
     volume = _wanted(server, query, "host-volume-create")
+    if problem := parameter_problem(volume.plugin_id, volume.parameters or ()):
+        raise BadRequest(problem)
     with as_rejection():
         node = place_volume(server.state(), volume)
     try:

@@ -29,9 +29,9 @@ def test_typos_get_a_suggestion(slip: str, hint: str) -> None:
     assert hint in [one.hint for one in found]
 
 
-def test_unquoted_words_and_numbers_without_units_give_warnings() -> None:
+def test_an_unquoted_word_is_a_warning_and_a_number_without_a_unit_an_error() -> None:
     parsed = parse_file(TASK.replace('"exec"', "exec").encode() % b'kill_timeout = 30\nuser = "${HOME}"')
     assert [(one.is_warning, one.line, one.message) for one in parsed.problems] == [
         (True, 5, 'Without quotes, this is a name that the node fills in: "${exec}". For the text write "exec".'),
-        (True, 6, 'Without a unit, 30 is that many nanoseconds. For seconds write "30s".'),
+        (False, 6, 'Wrong duration: without a unit, 30 is that many nanoseconds; for seconds write "30s"'),
     ]
