@@ -44,7 +44,7 @@ async def job_tree(
         return ServedTree(space, ())
     chosen = find_generation([*data.generations, data.resume], generation, key[1]) if generation else None
     files = _generation_files(server, key, data.generations, chosen, role, sees_upload=sees_upload)
-    return ServedTree(space, files, is_merged=True)
+    return ServedTree(space, files)
 
 
 def _upload(server: Server, record: DataRecord) -> ServedTree:

@@ -35,7 +35,7 @@ class ServedTree(NamedTuple):
     key: Hashable = None
     """Identifies a tree that never changes."""
     is_merged: bool = False
-    """Whether `files` holds whole manifests in memory."""
+    """Of a version with several ranks, whose large manifests the server merges in memory, for one request at a time."""
     read_span: Callable[[Span], AsyncGenerator[memoryview]] | None = None
     """For a tree that has spans."""
 
