@@ -107,6 +107,7 @@ def started_cluster(history_jobs: int) -> Iterator[Cluster]:
             "-option=driver.raw_exec.enable=1",
             "-option=upload_cache_mb=1",
             f"-server-option=history.max_jobs={history_jobs}",
+            "-server-option=history.output_retention=1s",
             "-server-option=run_data.deletion_delay=1s",
         )
         try:

@@ -27,6 +27,7 @@ ADDED: Final[frozenset[str]] = frozenset(
         "Evaluation.wanted_workers",
         "JobOptions.run",
         "JobOptions.rerun",
+        "LogTail.files",
     }
 )
 """What the newest level adds to the level before: commands as `Class`, and stored fields as `Class.attribute`."""

@@ -281,6 +281,7 @@ class Server:
         yield to_server.EXECUTE.bind(lambda request: self._writes.decide(request, self.replica))
         yield to_server.OPERATE.bind(lambda request: self._leader_state.operate(request))
         yield to_server.CALLS.bind(lambda request: self.call_logs.serve(request))
+        yield to_server.STORE_OUTCOMES.bind(lambda request: self.call_logs.store_outcomes(request))
         yield to_server.CHANGE_GROUP.bind(lambda request: self._leading.membership.change(request))
         yield to_server.GROUP_HEALTH.bind(lambda _: self._leading.membership.health())
         yield to_server.CACHED_BYTES.bind(lambda which: self._leading.caches.usage(which))

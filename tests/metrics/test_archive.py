@@ -11,17 +11,18 @@ from orch.node.fs import spool
 from orch.node.watchers.disk import gc
 from orch.server.history import keeper, uploads
 from tests.metrics.probe import Probe, moves
-from tests.support.history import batch
+from tests.support.history import batch, keep_only_tails
 
 
 @pytest.fixture
 def server_options(tmp_path: Path) -> dict[str, str]:
-    return {"archive.url": str(tmp_path / "archive"), "history.log_kb": "1"}
+    return {"archive.url": str(tmp_path / "archive")}
 
 
 @pytest.mark.extended
 @moves("orch.archive.{failing,pending_jobs}", "orch.history.lost_jobs")
 async def test_an_outage_of_the_archive(probe: Probe, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    keep_only_tails(monkeypatch)
     for module in (keeper, uploads):
         monkeypatch.setattr(module, "ROUND_SECONDS", 0.05)
     (archive := tmp_path / "archive").touch()

@@ -25,4 +25,4 @@ def job(namespace, number, outputs=0, checkpoint=0, **piece):
 
 def decide(rows, *, days=1, is_low=False, **policy):
     state = StateStore.restore(100, {HISTORY: 100}, {HISTORY: rows}).snapshot()
-    return trim(state, HistoryPolicy(**policy), {}, now=days * DAY, is_low=is_low)
+    return trim(state, HistoryPolicy(**policy), now=days * DAY, is_low=is_low)

@@ -13,6 +13,7 @@ import pytest
 
 from orch.actors.wiring.duties import start_duties
 from orch.core.state.workloads.job_history import histories
+from orch.model.levels import FORMAT_VERSION
 from orch.sdk.client.sync_client import Client
 from orch.sdk.launch.transfers import open_store
 from tests.support.threaded_cluster import threaded_cluster
@@ -21,6 +22,7 @@ from tests.support.wait import wait_until
 SHORT = {
     "orch.server.history.keeper.ROUND_SECONDS": 0.05,
     "orch.server.history.keeper.RUNNING_SECONDS": 0.3,
+    "orch.server.history.keeper.TAIL_BYTES": 4096,
     "orch.server.history.uploads.ROUND_SECONDS": 0.05,
     "orch.node.rpc.spool_keeper.ROUND_SECONDS": 0.05,
     "orch.server.history.notifier.POLL_SECONDS": 0.02,
@@ -134,3 +136,9 @@ def stored(world, namespace):
     """The bytes of the namespace's chunks on each server's disk."""
     directories = (Path(server.settings["data_dir"]) for server in world.parts.servers.values())
     return [sum(file.stat().st_size for file in path.glob(f"chunks/*-{namespace}/*/*")) for path in directories]
+
+
+def keep_only_tails(monkeypatch):
+    """Store logs as at the previous feature level, where a long log waits on its node for the archive."""
+    monkeypatch.setattr("orch.server.history.keeper.WHOLE_RESULTS_LEVEL", FORMAT_VERSION + 1)
+    monkeypatch.setattr("orch.server.history.keeper.TAIL_BYTES", 4096)

@@ -84,6 +84,7 @@ def keep_history(server: Server) -> list[Loop]:
     """Store job history."""
     keeper = HistoryKeeper(server.history)
     server.observe(keeper.observe)
+    server.run_data.commits.evict_history = keeper.make_room
     server.rpc.dispatcher.add(keeper.bindings())
     return [keeper.run]
 

@@ -115,7 +115,7 @@ def _history(health: responses.HistoryHealth) -> Iterator[Item]:
         yield Item(f"{loss['JobID']} lost a part of its history {age(loss['Time'])}: {loss['Reason']}", command)
     for result in (health.get("Expiring") or ())[:MOST_SHOWN]:
         command = ("job", "keep", *_space(result["Namespace"]), result["JobID"])
-        yield Item(f"the outputs and checkpoint of {result['JobID']} will be evicted within a day", command)
+        yield Item(f"the result of {result['JobID']} will be evicted within a day", command)
 
 
 def _store_problems(health: responses.RunDataHealth) -> Iterator[Item]:

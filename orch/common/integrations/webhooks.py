@@ -23,7 +23,6 @@ VERBS: Final = {
     "preempted": "was preempted",
     "degraded": "is degraded",
     "expiring": "has a result that expires",
-    "evicted": "has lost its result",
 }
 
 
@@ -41,7 +40,7 @@ def body_of(notice: Notification, form: str, link: str, region: str) -> bytes:
     """The message in a webhook's format."""
     if form == "slack":  # escaped, so that a job's text can neither mention a channel nor make a link
         job, text = escape(notice.job_id, quote=False), escape(f"{notice.reason}: {notice.message}", quote=False)
-        line = f"Job <{link}|{job}> in namespace {notice.namespace} {VERBS[notice.event]}\n{text}"
+        line = f"Job <{link}|{job}> in namespace {notice.namespace} {VERBS.get(notice.event, notice.event)}\n{text}"
         return json.dumps({"text": line}).encode()
     data = {
         "region": region,

@@ -240,11 +240,15 @@ EXPAND_VOLUME: Final = Method("host.expand_volume", ExpandVolume, None)
 
 
 class LogTails(TypedDict):
-    """The last `limit` bytes of each log. The work counts for the share of `namespace`."""
+    """The last `limit` bytes of each log. The work counts for the share of `namespace`.
+
+    `with_files`: also the files of each longer log, which the servers then store in segments.
+    """
 
     alloc_ids: list[str]
     limit: int
     namespace: NotRequired[str]
+    with_files: NotRequired[bool]
 
 
 class SendLog(OfAlloc):
@@ -253,6 +257,14 @@ class SendLog(OfAlloc):
     space: str
     task: str
     kind: str
+
+
+class SendLogSegment(SendLog):
+    """Send the bytes `start` to `end` of the log's file with this number."""
+
+    file: int
+    start: int
+    end: int
 
 
 class OfJob(TypedDict):
@@ -265,5 +277,6 @@ class OfBlob(OfJob):
 
 LOG_TAILS: Final = Method("host.tails", LogTails, dict[str, list[LogTail]], is_bulk=True)
 SEND_LOG: Final = Method("host.send_log", SendLog, Content)
+SEND_LOG_SEGMENT: Final = Method("host.send_log_segment", SendLogSegment, Content)
 LIST_BLOBS: Final = Method("host.blob_names", OfJob, list[str])
 READ_BLOB: Final = Method("host.blob", OfBlob, bytes, is_bulk=True)

@@ -101,6 +101,8 @@ CALLS: Final = Method("calls", messages.CallRequest, Grant | OutcomePage, work=W
 """Only the leader serves the calls of function runs, and the sender finds the leader."""
 EXCHANGE_CALLS: Final = CALLS.narrowed(Grant)
 READ_OUTCOMES: Final = CALLS.narrowed(OutcomePage)
+STORE_OUTCOMES: Final = Method("calls.store", messages.CallRequest, None, work=WorkClass.WAITING)
+"""The leader's history has its own server store the outcomes of a finished function run."""
 CHANGE_GROUP: Final = Method("group.change", messages.MembershipChange, int, for_leader=True, work=WorkClass.WAITING)
 """Returns the ID of the affected server."""
 GROUP_HEALTH: Final = Method("group.health", messages.Nothing, GroupHealth, for_leader=True, work=WorkClass.OPERATOR)

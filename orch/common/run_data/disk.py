@@ -59,7 +59,10 @@ class ChunkDirectory:
         """Enclose a write of `size` bytes to this directory. Raises: DiskFull, StorageError."""
         is_index = name.startswith(f"{INDEX_SPACE}/")  # after a restore, deletions may wait for a new index object
         if self.room() + (RESERVED_BYTES // 2 if is_index else 0) < size:
-            raise DiskFull(f"the disk of {self._root} has less than {RESERVED_BYTES >> 30} GiB of disk space left")
+            raise DiskFull(
+                f"the disk of {self._root} has less than {RESERVED_BYTES >> 30} GiB of disk space left: free some, or "
+                "delete finished jobs with `orch job stop -purge JOB` or data with `orch data delete NAME@VERSION`"
+            )
         try:
             yield
         except OSError as error:

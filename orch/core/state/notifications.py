@@ -19,7 +19,7 @@ from orch.model.allocs.termination import Reason, reason_of, termination_of
 from orch.model.command import DegradedJobsUpdate, NotificationsSettle, WebhookDelete, WebhookUpsert
 from orch.model.errors import NotFound
 from orch.model.jobs.job import DEAD, Job
-from orch.model.jobs.job_history import HistoryLoss, JobHistory
+from orch.model.jobs.job_history import JobHistory
 from orch.model.jobs.webhook import MAX_BACKLOG, MAX_MESSAGE, MAX_RECENT, Notification, webhooks_for
 from orch.model.values import SECOND
 from orch.task.pasting import job_command
@@ -95,16 +95,16 @@ def notify_of_expiry(row: JobHistory, expiry: int, now: int, view: Snapshot, *, 
     keeping = view.rule(keep_command)(row)
     moment = datetime.fromtimestamp(expiry // SECOND, UTC).isoformat()
     message = f"its outputs and checkpoint may be evicted from {moment}; `{keeping}` keeps them"
-    _tell(row.webhooks, _result_notice(row, "expiring", "expiry", message), view.index, now, view, into=into)
+    notify_of_result(row, result_notice(row, "expiring", "expiry", message), now, view, into=into)
 
 
-def notify_of_eviction(row: JobHistory, eviction: HistoryLoss, view: Snapshot, *, into: Tables) -> None:
-    """Tell a collected job's webhooks of an eviction that was not announced."""
-    notice = _result_notice(row, "evicted", "limit", eviction.reason)
-    _tell(row.webhooks, notice, view.index, eviction.time, view, into=into)
+def notify_of_result(row: JobHistory, notice: Notification, now: int, view: Snapshot, *, into: Tables) -> None:
+    """Tell the webhooks of a collected job."""
+    _tell(row.webhooks, notice, view.index, now, view, into=into)
 
 
-def _result_notice(row: JobHistory, event: str, reason: str, message: str) -> Notification:
+def result_notice(row: JobHistory, event: str, reason: str, message: str) -> Notification:
+    """A notification about the result of a collected job."""
     return Notification(
         id="", namespace=row.namespace, webhook="", job_id=row.job_id, event=event, reason=reason, message=message
     )

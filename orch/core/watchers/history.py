@@ -1,9 +1,14 @@
-"""Decides which job history the servers evict, and which history has expired."""
+"""Decides which job history the servers evict, and which history has expired.
+
+No limit takes the last copy of anything before the job's date (`results.py`). What has no date, is past its date or is
+in the archive stays while it fits.
+"""
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict, deque
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+import dataclasses
+from collections import defaultdict, deque
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final, NamedTuple
@@ -13,10 +18,11 @@ from msgspec.structs import replace
 from orch.core.state.run_data import stored
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.workloads.job_history import histories, is_in_state
-from orch.core.watchers.results import HistoryPolicy, awaits_notice
+from orch.core.watchers.results import HistoryPolicy, awaits_notice, date_of, has_archived_copy
 from orch.model.command import HistoryUpdate
 from orch.model.jobs.job_history import LOSS_SHOWN, HistoryKey, HistoryLoss, JobHistory
 from orch.model.options.server import HISTORY_MAX_JOBS, HISTORY_MAX_MB
+from orch.model.runs.kinds import has_result
 from orch.model.tenants.security import policy_of
 from orch.model.tenants.shares import eviction_order
 
@@ -26,11 +32,10 @@ LARGE_BYTES: Final = 512 << 20
 RELIEF_BYTES: Final = 1 << 30
 """What one round evicts from a store that is low on space."""
 NO_ARCHIVE: Final = "it was evicted while it waited for an archive that is no longer configured"
-TOO_MUCH: Final = "its checkpoint was evicted, because more than archive.max_pending_mb waited for the archive"
-LOW_SPACE: Final = "its checkpoint or outputs were evicted early, because the run data store was low on space"
-QUOTA: Final = "its checkpoint or outputs were evicted, because the namespace had reached its max_stored_bytes"
-BUDGET: Final = "its checkpoint or outputs were evicted, because history exceeded history.max_mb"
-TOO_MANY: Final = "it was evicted, because history had more than history.max_jobs"
+LOW_SPACE: Final = "it was past its date, and the run data store was low on space"
+QUOTA: Final = "it was past its date, and the namespace had reached its max_stored_bytes"
+BUDGET: Final = "it was past its date, and history exceeded history.max_mb"
+TOO_MANY: Final = "it was past its date, and history had more than history.max_jobs"
 EXPIRED: Final = "it was deleted, because it was older than archive.retention"
 
 
@@ -61,7 +66,6 @@ def stored_bytes(row: JobHistory) -> int:
 def trim(
     state: Snapshot,
     policy: HistoryPolicy,
-    run_data: Mapping[str, int],
     *,
     now: int,
     cached: Mapping[str, int] | None = None,
@@ -70,38 +74,27 @@ def trim(
 ) -> HistoryUpdate:
     """Evict what exceeds a limit, purge what has expired, and announce the results that will expire soon.
 
-    `run_data` is what namespaces store besides history, and `cached` what their caches take. Ages are `doubt` shorter
-    than `now` says.
+    `cached` is what the namespaces' caches take. Ages are `doubt` shorter than `now` says.
     """
-    rows = {key: row for key, row in histories(state).items() if not row.is_purged}
-    collected = {key for key in rows if not is_in_state(state, key)}
-    items = sorted(item for key, row in rows.items() for item in _items(row, policy, is_collected=key in collected))
-    evicted = dict.fromkeys(_over_quota(state, items, run_data, cached or {}), QUOTA)
-    kept = {key for key, row in rows.items() if row.is_kept}
-    settled = [item for item in items if not item.is_pending and item.key not in kept and item not in evicted]
-    limits = _Limits(rows, collected - kept, settled, policy)
+    limits = _limits(state, policy, histories(state).values())
+    movable = limits.movable(now - doubt)
+    evicted = dict.fromkeys(_over_quota(state, movable, cached or {}), QUOTA)
+    limits = dataclasses.replace(limits, settled=[item for item in limits.settled if item not in evicted])
     due, purged = limits.exceeding(now - doubt, is_announced=True)
     evicted |= due
-    retained = limits.retained(now - doubt)
     if is_low:
-        budget = max(limits.budget, _total(settled) - RELIEF_BYTES)
-        evicted |= dict.fromkeys(_over([item for item in settled if item not in evicted], budget), LOW_SPACE)
-    if policy.max_pending_mb is not None:
-        pending = [item for item in items if item.is_pending]
-        checkpoints = [item for item in pending if item.kind is Kind.CHECKPOINT and item.key not in kept]
-        overflow = _over(checkpoints, (policy.max_pending_mb << 20) - _total(pending) + _total(checkpoints))
-        evicted |= dict.fromkeys(overflow, TOO_MUCH)
-    chosen = {item: evicted[item] for item in sorted(evicted)[:MAX_KEYS]}
-    update = _evicting(chosen, sorted(purged)[:MAX_KEYS], lost=_losses(chosen, rows, retained, policy, now))
-    reasons = {item.key: reason for item, reason in chosen.items() if item.kind is not Kind.PIECES} | purged
-    reasons = {key: reasons[key] for key in sorted(reasons)[:MAX_KEYS] if _is_last_copy(rows[key], key in purged)}
-    expiring = sorted(limits.unannounced(now - doubt + policy.notice) - reasons.keys())[:MAX_KEYS]
-    return replace(
-        update,
-        reasons=tuple((key, HistoryLoss(time=now, reason=reason)) for key, reason in reasons.items()),
-        expiring=tuple((key, now + policy.notice) for key in expiring),
-        time=now if expiring else 0,
-    )
+        left = [item for item in movable if item not in evicted]
+        evicted |= dict.fromkeys(_over(left, _total(movable) - RELIEF_BYTES), LOW_SPACE)
+    update = _update(evicted, purged, limits.rows, policy, now)
+    expiring = sorted(limits.unannounced(now - doubt + policy.notice) - dict(update.reasons).keys())[:MAX_KEYS]
+    return replace(update, expiring=tuple((key, now + policy.notice) for key in expiring), time=now if expiring else 0)
+
+
+def making_room(state: Snapshot, policy: HistoryPolicy, namespace: str, size: int, *, now: int) -> HistoryUpdate:
+    """Evict `size` bytes of a namespace's history for a new write, as far as the jobs' dates allow."""
+    limits = _limits(state, policy, (row for row in histories(state).values() if row.namespace == namespace))
+    movable = limits.movable(now)
+    return _update(dict.fromkeys(_over(movable, _total(movable) - size), QUOTA), {}, limits.rows, policy, now)
 
 
 def expiring(state: Snapshot, policy: HistoryPolicy, now: int) -> list[JobHistory]:
@@ -110,20 +103,34 @@ def expiring(state: Snapshot, policy: HistoryPolicy, now: int) -> list[JobHistor
     retention = policy.archive_retention if policy.archive_url else policy.output_retention
     if next(state.results_until(then - retention), None) is None:
         return []
-    rows = {key: row for key, row in histories(state).items() if not row.is_purged}
+    limits = _limits(state, policy, histories(state).values())
+    return sorted((limits.rows[key] for key in limits.losing(then)), key=lambda row: (row.updated_at, row.key))
+
+
+def _limits(state: Snapshot, policy: HistoryPolicy, candidates: Iterable[JobHistory]) -> _Limits:
+    rows = {row.key: row for row in candidates if not (row.is_purged or row.is_kept)}
     collected = {key for key in rows if not is_in_state(state, key)}
-    kept = {key for key, row in rows.items() if row.is_kept}
-    items = (item for key in rows.keys() - kept for item in _items(rows[key], policy, is_collected=key in collected))
-    limits = _Limits(rows, collected - kept, sorted(item for item in items if not item.is_pending), policy)
-    return sorted((rows[key] for key in limits.losing(then)), key=lambda row: (row.updated_at, row.key))
+    items = (item for key, row in rows.items() for item in _items(row, policy, is_collected=key in collected))
+    live = {key for key in rows.keys() - collected if _will_have_date(state, key)}
+    return _Limits(rows, collected, live, sorted(item for item in items if not item.is_pending), policy)
+
+
+def _will_have_date(state: Snapshot, key: HistoryKey) -> bool:
+    job = state.job(key[0], key[1])
+    return job is not None and job.endpoint is None and (has_result(job) or bool(state.data_records(key)))
 
 
 @dataclass(frozen=True, slots=True)
 class _Limits:
-    """The limits that depend on a job's age, for the `removable` jobs and the `settled` items."""
+    """The limits that depend on a job's age, for the `rows` that are not kept.
+
+    The `removable` jobs are collected, and the `live` jobs are not, and have a date once they end. No `settled` item
+    waits for the archive.
+    """
 
     rows: Mapping[HistoryKey, JobHistory]
     removable: set[HistoryKey]
+    live: set[HistoryKey]
     settled: Sequence[Item]
     policy: HistoryPolicy
 
@@ -131,8 +138,21 @@ class _Limits:
     def budget(self) -> int:
         return (self.policy.max_mb or HISTORY_MAX_MB.default) << 20
 
+    def protected(self, now: int) -> set[HistoryKey]:
+        """The jobs of which no limit evicts anything."""
+        return {
+            key
+            for key, row in self.rows.items()
+            if (key in self.live or date_of(row, self.policy) > now) and not has_archived_copy(row, self.policy)
+        }
+
+    def movable(self, now: int) -> list[Item]:
+        """The items that make way where space is needed."""
+        protected = self.protected(now)
+        return [item for item in self.settled if item.key not in protected]
+
     def retained(self, now: int) -> set[HistoryKey]:
-        """The jobs that no default limit evicts."""
+        """The jobs that only a limit evicts that the operator has set."""
         after = now - self.policy.output_retention
         return {
             key
@@ -144,14 +164,13 @@ class _Limits:
         """The items to evict and the jobs to purge, with the reasons. If `is_announced`, results await their notice."""
         rows, policy = self.rows, self.policy
         waiting = {key for key in self.removable if is_announced and awaits_notice(rows[key], now)}
-        retained = self.retained(now) | (
-            set() if policy.archive_url else {key for key in waiting if rows[key].has_result}
-        )
-        exempt = retained if policy.max_mb is None or policy.has_bucket else set()
+        protected = self.protected(now)
+        if not policy.archive_url:
+            protected |= {key for key in waiting if rows[key].has_result}
+        retained = protected | self.retained(now)
+        exempt = retained if policy.max_mb is None else protected
         evicted = dict.fromkeys(_over([item for item in self.settled if item.key not in exempt], self.budget), BUDGET)
-        surplus = _surplus(
-            rows.values(), self.removable - retained if policy.max_jobs is None else self.removable, policy
-        )
+        surplus = _surplus(rows.values(), self.removable - (retained if policy.max_jobs is None else protected), policy)
         archived = {key for key in surplus if policy.archive_url and rows[key].is_archived}
         evicted |= {item: TOO_MANY for item in self.settled if item.key in archived}
         staying = waiting if policy.archive_url else set()
@@ -175,44 +194,29 @@ def _is_last_copy(row: JobHistory, is_purge: bool) -> bool:
     return row.has_result or row.is_archived if is_purge else row.has_result and not row.is_archived
 
 
-def _losses(
-    chosen: Mapping[Item, str],
+def _update(
+    evicted: Mapping[Item, str],
+    purged: Mapping[HistoryKey, str],
     rows: Mapping[HistoryKey, JobHistory],
-    retained: set[HistoryKey],
     policy: HistoryPolicy,
     now: int,
-) -> tuple[tuple[HistoryKey, HistoryLoss], ...]:
-    """The evictions that need attention."""
-    lost = []
-    for item, reason in chosen.items():
-        row = rows[item.key]
-        is_early = item.key in retained and not row.is_archived
-        is_result = item.kind is not Kind.PIECES and row.has_result
-        if item.kind is Kind.PIECES and not policy.archive_url and row.awaits_archive:
-            lost.append((item.key, HistoryLoss(time=now, reason=NO_ARCHIVE)))
-        elif reason == TOO_MUCH or (is_early and (reason == LOW_SPACE or (reason == QUOTA and is_result))):
-            lost.append((item.key, HistoryLoss(time=now, reason=reason)))
-    return tuple(lost)
-
-
-def _evicting(
-    chosen: Collection[Item], purged: Sequence[HistoryKey], lost: tuple[tuple[HistoryKey, HistoryLoss], ...]
 ) -> HistoryUpdate:
+    """The command for as many of these evictions and purges as one command holds."""
+    chosen = sorted(evicted)[:MAX_KEYS]
     outputs = dict.fromkeys(item.key for item in chosen if item.kind in (Kind.LARGE_OUTPUTS, Kind.OUTPUTS))
+    checkpoints = [item.key for item in chosen if item.kind is Kind.CHECKPOINT and item.key not in outputs]
+    pieces = [item.key for item in chosen if item.kind is Kind.PIECES]
+    unarchived = [key for key in pieces if not policy.archive_url and rows[key].awaits_archive]
+    reasons = {item.key: evicted[item] for item in chosen if item.kind is not Kind.PIECES} | dict(purged)
+    ended = [key for key in sorted(reasons)[:MAX_KEYS] if _is_last_copy(rows[key], key in purged)]
     return HistoryUpdate(
-        evicted_checkpoints=tuple(
-            item.key for item in chosen if item.kind is Kind.CHECKPOINT and item.key not in outputs
-        ),
+        evicted_checkpoints=tuple(checkpoints),
         evicted_outputs=tuple(outputs),
-        evicted=tuple(item.key for item in chosen if item.kind is Kind.PIECES),
-        purged=tuple(purged),
-        lost=lost,
+        evicted=tuple(pieces),
+        purged=tuple(sorted(purged)[:MAX_KEYS]),
+        lost=tuple((key, HistoryLoss(time=now, reason=NO_ARCHIVE)) for key in unarchived),
+        reasons=tuple((key, HistoryLoss(time=now, reason=reasons[key])) for key in ended),
     )
-
-
-def namespaces_losing_results(update: HistoryUpdate) -> list[str]:
-    """The namespaces in which the update evicts the last copy of a result for their `max_stored_bytes`."""
-    return sorted({key[0] for key, loss in update.reasons if loss.reason == QUOTA})
 
 
 def is_full(update: HistoryUpdate) -> bool:
@@ -262,22 +266,14 @@ def _over(items: Sequence[Item], limit: int) -> list[Item]:
     return chosen
 
 
-def _over_quota(
-    state: Snapshot, items: Sequence[Item], run_data: Mapping[str, int], cached: Mapping[str, int]
-) -> Iterator[Item]:
-    """Chunks that history shares, as with a run that resumed from it, count once. No result makes way for a cache."""
-    rows = histories(state)
-    only_history: Counter[str] = stored.usage(state) - stored.usage(state, with_history=False)
-    for namespace, queue in _by_namespace(item for item in items if not item.is_pending).items():
+def _over_quota(state: Snapshot, movable: Sequence[Item], cached: Mapping[str, int]) -> Iterator[Item]:
+    """Chunks that history shares, as with a run that resumed from it, count once."""
+    usage = stored.usage(state)
+    for namespace, queue in _by_namespace(movable).items():
         limit = policy_of(state.namespace(namespace)).max_stored_bytes
         if limit and not state.restored_segments(stored.space_of(state, namespace)):  # twins count twice until merged
-            shared = max(_total(queue) - only_history[namespace], 0)
-            excess = _total(queue) - (limit - run_data.get(namespace, 0) + shared)
-            movable = [item for item in queue if not rows[item.key].is_kept]
-            chosen = dict.fromkeys(_over(movable, _total(movable) - excess))
-            excess += cached.get(namespace, 0) - _total(chosen)
-            logs = [item for item in movable if item not in chosen and not rows[item.key].has_result]
-            yield from (*chosen, *_over(logs, _total(logs) - excess))
+            excess = usage[namespace] + cached.get(namespace, 0) - limit
+            yield from _over(queue, _total(queue) - excess)
 
 
 def _surplus(rows: Iterable[JobHistory], removable: set[HistoryKey], policy: HistoryPolicy) -> set[HistoryKey]:
@@ -294,6 +290,6 @@ def _surplus(rows: Iterable[JobHistory], removable: set[HistoryKey], policy: His
 
 def _has_expired(row: JobHistory, policy: HistoryPolicy, now: int) -> bool:
     if policy.archive_url and row.updated_at < now - policy.archive_retention:
-        return not row.awaits_archive
+        return not row.awaits_archive and date_of(row, policy) <= now
     is_loss_shown = row.loss is not None and row.loss.time > now - LOSS_SHOWN
     return not is_loss_shown and not row.output_bytes and not any(piece.is_readable for piece in row.pieces)

@@ -1,12 +1,20 @@
-"""When a finished job's result, which is its outputs and its checkpoint, may be evicted. Times are in ns."""
+"""Until when a finished job's history stays, and what that history has. Times are in ns."""
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final
 
-from orch.model.jobs.job_history import JobHistory, ResultExpiry
-from orch.model.options.server import ARCHIVE_RETENTION, HISTORY_LOG_KB, HISTORY_RETENTION
+from msgspec.structs import replace
+
+from orch.core.state.run_data import stored
+from orch.core.state.snapshot import Snapshot
+from orch.model.jobs.job import DEAD, Job
+from orch.model.jobs.job_history import WHOLE_RESULTS_LEVEL, JobHistory, ResultExpiry
+from orch.model.levels import FINALIZE
+from orch.model.options.server import ARCHIVE_RETENTION, HISTORY_RETENTION
+from orch.model.runs.kinds import array_outputs, has_calls, has_result, is_array
 from orch.model.values import DAY
 
 NOTICE: Final = DAY
@@ -18,11 +26,9 @@ class HistoryPolicy:
     """The limits of job history. A limit is None unless the operator has set it."""
 
     max_mb: int | None = None
-    log_kb: int = HISTORY_LOG_KB.default
     max_jobs: int | None = None
     output_retention: int = HISTORY_RETENTION.default
     archive_retention: int = ARCHIVE_RETENTION.default
-    max_pending_mb: int | None = None
     archive_url: str = ""
     has_bucket: bool = False
 
@@ -37,22 +43,96 @@ class HistoryPolicy:
         return self.has_bucket and self.max_mb is None
 
 
-def expiry_of(row: JobHistory | None, policy: HistoryPolicy) -> ResultExpiry:
-    """Empty for a job that has no result yet, or never had a result."""
-    if row is None or not (row.has_result or row.is_kept or row.eviction or (policy.archive_url and row.is_archived)):
-        return ResultExpiry()
-    if policy.archive_url:
-        time = row.updated_at + policy.archive_retention
-    elif not row.has_result or (policy.spares_results and policy.max_jobs is None):
-        time = 0
+def date_of(row: JobHistory, policy: HistoryPolicy) -> int:
+    """Until when no limit takes the last copy of any of the job's history; 0 for a job without a date.
+
+    A run has a date, and so has any other job that names files, has a long log, or is copied to the archive.
+    """
+    if policy.archive_url and row.record is not None and (row.record.is_archived or row.record.awaits_archive):
+        retention = policy.archive_retention
+    elif row.output_bytes:
+        retention = policy.output_retention
     else:
-        time = row.updated_at + policy.output_retention
+        return 0
+    return max(row.updated_at + retention, row.expires_at)
+
+
+def has_archived_copy(row: JobHistory, policy: HistoryPolicy) -> bool:
+    """Whether the archive has the job's record, which is uploaded together with the job's own records."""
+    return bool(policy.archive_url) and row.record is not None and row.record.is_archived
+
+
+def expiry_of(row: JobHistory | None, policy: HistoryPolicy) -> ResultExpiry:
+    """The date of a finished job whose record history has."""
+    if row is None:
+        return ResultExpiry()
     return ResultExpiry(
-        time=0 if row.is_kept or not time else max(time, row.expires_at),
+        time=0 if row.is_kept else date_of(row, policy),
         is_kept=row.is_kept,
-        is_stored=row.has_result or (bool(policy.archive_url) and row.is_archived),
+        is_stored=row.has_result or has_archived_copy(row, policy),
         eviction=row.eviction,
     )
+
+
+def expiry_in(
+    state: Snapshot, job: Job | None, row: JobHistory | None, policy: HistoryPolicy, now: int
+) -> ResultExpiry:
+    """As `expiry_of`, also before history has followed the job's end, and with the parts that are stored or gone.
+
+    `job` is from the state or from the final record.
+    """
+    expiry = expiry_of(row, policy)
+    if job is not None and job.status != DEAD:
+        expiry = replace(expiry, time=0)
+    elif job is not None and has_result(job) and not expiry.is_kept and (row is None or row.record is None):
+        expiry = replace(
+            expiry, time=now + (policy.archive_retention if policy.archive_url else policy.output_retention)
+        )
+    if row is None:
+        return expiry
+    is_collected = (present := state.job(row.namespace, row.job_id)) is None or present.create_index != row.job_index
+    parts = dict(_collected_parts(state, job, row, policy) if is_collected else _live_parts(state, job, row))
+    gone = [part for part, is_stored in parts.items() if not is_stored]
+    if row.loss is not None:
+        gone.append(f"a part of its history, because {row.loss.reason}")
+    return replace(expiry, stored=tuple(part for part, is_stored in parts.items() if is_stored), gone=tuple(gone))
+
+
+def _live_parts(state: Snapshot, job: Job | None, row: JobHistory) -> Iterator[tuple[str, bool]]:
+    """What history will have after the job's garbage collection, each part with whether that part is kept."""
+    is_whole = state.level >= WHOLE_RESULTS_LEVEL
+    if job is not None and (job.status != DEAD or array_outputs(job) or stored.lasting_records(state, row.key)):
+        yield "files", True
+    if job is not None and has_calls(job):
+        is_kept = is_whole or is_array(job)
+        yield "results" if is_kept else f"results, which history keeps only after `{FINALIZE}`", is_kept
+    yield "logs", all(piece.is_readable for piece in row.logs if piece.name)
+    if not is_whole:
+        yield f"the start of long logs, which history keeps only after `{FINALIZE}`", False
+
+
+def _collected_parts(
+    state: Snapshot, job: Job | None, row: JobHistory, policy: HistoryPolicy
+) -> Iterator[tuple[str, bool]]:
+    """What the job has had, each part with whether history still has that part."""
+    is_archived = has_archived_copy(row, policy)
+    records = state.data_records(row.key)
+    has_items = bool(job and array_outputs(job) and records)
+    if has_items or any(record.kind == "generation" for record in records) or (is_archived and not records):
+        yield "files", True
+    elif row.eviction and not is_archived:
+        yield "any files, and the start of long logs", False
+    if row.is_checkpoint_evicted and not is_archived:
+        yield "checkpoint", False
+    if job is not None and has_calls(job):
+        results = stored.item_records if is_array(job) else stored.outcome_records
+        yield "results", bool(results(state, row.key)) or (is_archived and not records)
+    pieces = [piece for piece in row.logs if piece.name]
+    yield "logs", all(piece.is_readable for piece in pieces)
+    if any(piece.is_cut and not (piece.is_archived or piece.awaits_archive) for piece in pieces):
+        yield "the start of long logs", False
+    if any(piece.is_partial for piece in pieces):
+        yield "the last output of a lost node", False
 
 
 def awaits_notice(row: JobHistory, now: int) -> bool:

@@ -2,4 +2,4 @@
 
 from typing import Final
 
-RETIRED_SERVER_OPTIONS: Final = ("acl.keep_regions_at_bootstrap",)
+RETIRED_SERVER_OPTIONS: Final = ("acl.keep_regions_at_bootstrap", "archive.max_pending_mb", "history.log_kb")

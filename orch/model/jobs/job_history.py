@@ -1,7 +1,8 @@
 """What the servers keep of batch jobs and endpoints after their nodes and their state are gone.
 
 The replicated state has only an index, one `JobHistory` for each job. The content is in *pieces*, which are blobs in
-one directory for each namespace, and in the archive if there is one.
+one directory for each namespace, and in the archive if there is one. What can be large is in records of the job
+itself, which history keeps like its outputs: the segments of long logs, and the outcomes of calls.
 """
 
 from __future__ import annotations
@@ -28,12 +29,16 @@ LOSS_SHOWN: Final = DAY
 """How long a loss of history needs attention."""
 OUTPUT_PREFIX: Final = "output-"
 """Blobs with this prefix hold outputs that have not yet been converted to a generation."""
+SEGMENT_PREFIX: Final = "log."
+OUTCOMES_PREFIX: Final = "outcomes."
+"""Both start names of a job's records. No route takes a name with a dot, so only the servers read and write those."""
+WHOLE_RESULTS_LEVEL: Final = 7
+"""From this feature level on, history keeps long logs and the outcomes of calls."""
+MAX_LOG_BYTES: Final = 1 << 30
+"""What history keeps of one task's stdout or stderr, besides its tail."""
 NOTHING_STORED: Final = 1
-"""The `output_bytes` of a job that names outputs or a checkpoint, and has stored none; 0 would mean an eviction."""
-OUTPUTS_EVICTED: Final = (
-    "evicted from the history of jobs: see the server options history.max_mb and history.output_retention, "
-    "the namespace's max_stored_bytes, and `orch status` for a full store"
-)
+"""The `output_bytes` of a run, or of a job that names outputs, that has stored nothing; 0 would mean an eviction."""
+OUTPUTS_EVICTED: Final = "evicted from the history of jobs, which keeps them for history.output_retention"
 CUT: Final = b"[orch: earlier output was not kept]\n"
 FAKE_ATTRIBUTE: Final = "unique.orch.fake"
 """Marks a fake node, which has no logs."""
@@ -77,7 +82,7 @@ class HistoryLoss(Record):
 class JobHistory(Record):
     """The index of one job's history. `logs` are oldest first.
 
-    `record` shows the job at `record_index`. `output_bytes` is the size of the newest generations, and 0 once they
+    `record` shows the job at `record_index`. `output_bytes` is the size of the job's own records, and 0 once they
     have been evicted from the servers; only the checkpoint needs `checkpoint_bytes` of them. A purged job keeps its
     row until the archive has deleted the job's objects. `outputs_kept_on` is a node whose spool has the
     outputs. `after` has the job's dependencies.
@@ -116,7 +121,7 @@ class JobHistory(Record):
 
     @property
     def has_result(self) -> bool:
-        """Whether the servers have outputs or a checkpoint."""
+        """Whether the servers have outputs, a checkpoint, the outcomes of calls or a long log."""
         return self.output_bytes > NOTHING_STORED
 
     @property
@@ -135,15 +140,17 @@ class JobHistory(Record):
 
 
 class ResultExpiry(Record):
-    """When a job's outputs and checkpoint may be evicted: from `time` on, in ns; 0 if their age does not matter.
+    """Until when a finished job's history stays: `time`, in ns; 0 if the job is kept or has no date.
 
-    Unless the job `is_kept`, a namespace's limit, a full store or a limit that the operator has set can come earlier.
+    `stored` names the parts that history has, and `gone` those that it lacks.
     """
 
     time: int = 0
     is_kept: bool = False
     is_stored: bool = False
     eviction: HistoryLoss | None = None
+    stored: tuple[str, ...] = ()
+    gone: tuple[str, ...] = ()
 
 
 class FinalRecord(Record):
@@ -167,13 +174,17 @@ class FinalRecord(Record):
 
 
 class LogTail(Record):
-    """The end of a task's `stdout` or `stderr`. `is_cut`: the node had earlier output too."""
+    """The end of a task's `stdout` or `stderr`. `is_cut`: the task had earlier output too.
+
+    If the earlier output is stored in segments, `files` has the number and the size of each log file on the node.
+    """
 
     alloc_id: str
     task: str
     kind: str
     data: bytes = b""
     is_cut: bool = False
+    files: tuple[tuple[int, int], ...] = ()
 
 
 class SpoolEntry(Record):

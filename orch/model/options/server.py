@@ -140,13 +140,12 @@ RUN_DATA_DELETION_DELAY = Option(
 )
 
 HISTORY_MAX_MB = Option(
-    "history.max_mb", number(1, 10**9), "1024", "MiB of [job history](history.md#limits) on each server"
+    "history.max_mb", number(1, 10**9), "1024", "MiB of [job history](history.md#limits) that stay past their date"
 )
 HISTORY_RETENTION = Option(
-    "history.output_retention", DURATION, "168h", "How long no default limit evicts a job's outputs and checkpoint"
+    "history.output_retention", DURATION, "168h", "How long a finished run's files, results and logs stay at any limit"
 )
-HISTORY_LOG_KB = Option("history.log_kb", number(1, 4096), "128", "KiB that history keeps of the end of each log")
-HISTORY_MAX_JOBS = Option("history.max_jobs", _POSITIVE, "50000", "Collected jobs whose history the servers keep")
+HISTORY_MAX_JOBS = Option("history.max_jobs", _POSITIVE, "50000", "Collected jobs whose history stays past its date")
 ARCHIVE_URL = Option(
     "archive.url",
     _ARCHIVE,
@@ -155,9 +154,6 @@ ARCHIVE_URL = Option(
     is_private=True,
 )
 ARCHIVE_RETENTION = Option("archive.retention", DURATION, "720h", "How long the archive keeps a job")
-ARCHIVE_MAX_PENDING_MB = Option(
-    "archive.max_pending_mb", _POSITIVE, "", "MiB that may wait for the archive before checkpoints are evicted"
-)
 ARCHIVE_KEY = Option(
     "archive.credentials_file", ABSOLUTE_PATH, "", "JSON file with the key of the archive's bucket", is_private=True
 )

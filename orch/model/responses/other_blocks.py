@@ -128,12 +128,14 @@ class HistoryLoss(TypedDict, total=False):
 
 
 class ResultExpiry(TypedDict, total=False):
-    """When a job's outputs and checkpoint may be evicted: from `time` on, in ns; 0 if their age does not matter."""
+    """Until when a finished job's history stays: `time`, in ns; 0 if the job is kept or has no date."""
 
     Time: int
     IsKept: bool
     IsStored: bool
     Eviction: HistoryLoss | None
+    Stored: list[str] | None
+    Gone: list[str] | None
 
 
 class RejectedJob(TypedDict, total=False):

@@ -148,7 +148,7 @@ class DataRecord(Record):
     is_upload: bool = False
     """Written by the submitter, and not by a task."""
     is_history: bool = False
-    """Kept only for job history, so the record makes way at the namespace's limit."""
+    """Kept only for job history."""
     alloc_id: str = ""
     """Of a generation: the allocation that committed the record."""
     command: str = ""
@@ -264,7 +264,7 @@ class DataCommit(Command):
     """Add records whose chunks are durable, all or none.
 
     `checked_index` is the state's index from before the leader checked the copies. `limit` is the namespace's
-    `max_stored_bytes`, of which caches take `cached`.
+    `max_stored_bytes`, of which `cached` is taken by what the state machine does not count.
     """
 
     records: tuple[DataRecord, ...]

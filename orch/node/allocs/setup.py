@@ -13,7 +13,9 @@ from orch.common.interfaces import LogFiles, NetworkSpec, TaskConfig
 from orch.core.lifecycle import events
 from orch.model.allocs.alloc import Allocation, TaskEvent
 from orch.model.jobs.job import Job, Task, TaskGroup
+from orch.model.jobs.job_history import MAX_LOG_BYTES
 from orch.model.options.drivers import MAX_PROCESSES
+from orch.model.runs.kinds import has_result
 from orch.model.spec.tasks.env_ports import ports_of
 from orch.model.util.sizes import MIB
 from orch.node.config import Shared
@@ -159,9 +161,12 @@ def _log_files(context: TaskContext) -> LogFiles:
     max_bytes = ((logs.max_file_size_mb if logs else 0) or 10) * MIB
     run = context.alloc.job.run
     is_whole = run is not None and run.whole_output
-    if is_whole:
+    if is_whole or has_result(context.alloc.job):
         spare = shutil.disk_usage(context.alloc.directories.root).free // WHOLE_OUTPUT_SHARE
-        max_bytes = max(max_bytes, spare // max_files)
+        if is_whole:
+            max_bytes = max(max_bytes, spare // max_files)
+        else:  # rotation must not remove what history keeps of a run, however fast the run prints
+            max_files = max(max_files, min(MAX_LOG_BYTES, spare) // max_bytes + 2)
     return LogFiles(
         folder=str(context.alloc.directories.logs),
         name=context.name,

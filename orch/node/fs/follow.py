@@ -72,14 +72,14 @@ def follow_logs(
     `name` is `TASK.stdout` or `TASK.stderr`. `offset` counts across all files. Only regular files inside the allocation
     are read, because a task may be able to write to the log directory.
     """
-    number, at = _find(_sizes(files, name), offset, origin)
+    number, at = _find(file_sizes(files, name), offset, origin)
     while True:
         path = f"{LOGS}/{name}.{number}"
         with ExitStack() as stack:
             handle = None  # stays open, because rotation may remove the file before a slow reader has its end
             while True:
                 is_last_read = not follow or is_over()
-                newer = [other for other in _sizes(files, name) if other > number]
+                newer = [other for other in file_sizes(files, name) if other > number]
                 if handle is None:
                     with suppress(NotFound):  # not there yet, or rotated away
                         handle = stack.enter_context(files.reading(path))
@@ -105,10 +105,10 @@ def written_logs(files: AllocFiles) -> frozenset[str]:
 
 def has_lost_start(files: AllocFiles, name: str) -> bool:
     """Whether rotation has removed the first file of a log."""
-    return min(_sizes(files, name), default=0) > 0
+    return min(file_sizes(files, name), default=0) > 0
 
 
-def _sizes(files: AllocFiles, name: str) -> dict[int, int]:
+def file_sizes(files: AllocFiles, name: str) -> dict[int, int]:
     """The sizes of a stream's log files by file number, oldest first."""
     try:
         found = files.list(LOGS)

@@ -29,7 +29,7 @@ from orch.node.metering import usage_history
 from orch.node.operations import Operations
 from orch.node.rpc import streams
 from orch.node.rpc.forwards import Forwards
-from orch.node.rpc.tails import log_tails, send_log
+from orch.node.rpc.tails import log_tails, send_log, send_segment
 from orch.node.runtime import NodeRuntime
 from orch.node.watchers import giving_way
 from orch.node.watchers.quiet_watch import end_stalled
@@ -130,7 +130,8 @@ class HostRPC:
         yield blocking(to_node.RELEASE_VOLUME, lambda request: operations.release_volume(**request))
         yield blocking(to_node.EXPAND_VOLUME, lambda request: runtime.storage_volumes.expand(**request))
 
-        yield blocking(to_node.LOG_TAILS, lambda request: log_tails(runtime, request["alloc_ids"], request["limit"]))
+        yield blocking(to_node.LOG_TAILS, lambda request: log_tails(runtime, request))
+        yield blocking(to_node.SEND_LOG_SEGMENT, lambda request: send_segment(runtime, request))
         yield blocking(to_node.SEND_LOG, lambda request: send_log(runtime, **request))
         yield blocking(to_node.LIST_BLOBS, lambda request: spooled_blobs.names(runtime.data_dir, **request))
         yield blocking(to_node.READ_BLOB, lambda request: spooled_blobs.read(runtime.data_dir, **request))

@@ -1,21 +1,25 @@
-"""A node's logs for history: the end of each log for the servers, and whole logs for the archive."""
+"""A node's logs for history: the end of each log, the segments of long logs, and whole logs for the archive."""
 
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from typing import Final
 
+from msgspec.structs import replace
+
+from orch.common.protocols import to_node
 from orch.common.run_data.remote import Remote
 from orch.common.run_data.transfer import Sender
 from orch.common.workers import containing
 from orch.core.run_data.chunks import CHUNK_BYTES
+from orch.core.run_data.log_segments import MAX_SEGMENTS, last_ranges
 from orch.model.errors import NotFound, OrchError
 from orch.model.jobs.job_history import CUT, LogTail
 from orch.model.run_data.stored import Content
 from orch.node.fs.files import AllocFiles
-from orch.node.fs.follow import LOGS, follow_logs, has_lost_start, written_logs
+from orch.node.fs.follow import LOGS, file_sizes, follow_logs, has_lost_start, written_logs
 from orch.node.fs.spool import Spool
 from orch.node.runtime import NodeRuntime
 
@@ -33,69 +37,98 @@ def spooled_tasks(runtime: NodeRuntime, alloc_id: str) -> tuple[str, ...]:
     return Spool(runtime.data_dir).tasks(alloc_id)
 
 
-def log_tails(runtime: NodeRuntime, alloc_ids: Iterable[str], limit: int) -> dict[str, list[LogTail]]:
-    """The last `limit` bytes of each log that is not empty, for the allocations whose logs this node still has."""
+def log_tails(runtime: NodeRuntime, request: to_node.LogTails) -> dict[str, list[LogTail]]:
+    """The end of each log that is not empty, for the allocations whose logs this node still has."""
     by_alloc = {}
-    for alloc_id in alloc_ids:
+    for alloc_id in request["alloc_ids"]:
         with containing("worker", f"the logs of allocation {alloc_id}"):
-            if (tails := _alloc_tails(runtime, alloc_id, limit)) is not None:
+            if (tails := _alloc_tails(runtime, alloc_id, request)) is not None:
                 by_alloc[alloc_id] = tails
     return by_alloc
 
 
-def _alloc_tails(runtime: NodeRuntime, alloc_id: str, limit: int) -> list[LogTail] | None:
+def _alloc_tails(runtime: NodeRuntime, alloc_id: str, request: to_node.LogTails) -> list[LogTail] | None:
     result = None
     spool = Spool(runtime.data_dir)
     with suppress(NotFound):
-        tails = list(_tails(runtime.files(alloc_id), alloc_id, runtime.runner(alloc_id).tasks, limit))
+        tails = list(_tails(runtime.files(alloc_id), alloc_id, runtime.runner(alloc_id).tasks, request))
         if runtime.runner(alloc_id).folders.root.exists():  # or else the logs were removed, not empty
             result = tails
     if tasks := spooled_tasks(runtime, alloc_id):  # checked last, because the logs may have moved during the read
-        tails = list(_tails(spool.files(alloc_id), alloc_id, tasks, limit))
+        tails = list(_tails(spool.files(alloc_id), alloc_id, tasks, request))
         if spool.tasks(alloc_id):  # or else a full disk cost the logs during the read
             result = tails
     return result
 
 
-def _tails(files: AllocFiles, alloc_id: str, tasks: Iterable[str], limit: int) -> Iterator[LogTail]:
+def _tails(files: AllocFiles, alloc_id: str, tasks: Iterable[str], request: to_node.LogTails) -> Iterator[LogTail]:
     """A task can replace its log files with anything, and that must cost no other log."""
     written = None
     with suppress(OrchError, OSError):
         written = written_logs(files)
     for task in tasks:
         for kind in ("stdout", "stderr"):
-            name = f"{task}.{kind}"
-            if (written is None or name in written) and (data := _end_of(files, name, limit)):
-                yield LogTail(alloc_id=alloc_id, task=task, kind=kind, data=data[-limit:], is_cut=len(data) > limit)
+            if written is None or f"{task}.{kind}" in written:
+                tail = _with_end(files, LogTail(alloc_id=alloc_id, task=task, kind=kind), request["limit"])
+                if tail.data:
+                    yield tail if tail.is_cut and request.get("with_files") else replace(tail, files=())
 
 
-def _end_of(files: AllocFiles, name: str, limit: int) -> bytes:
-    data = bytearray()
+def _with_end(files: AllocFiles, tail: LogTail, limit: int) -> LogTail:
+    """The sizes are measured first, so that they say where the data is in a log that grows meanwhile."""
+    name = f"{tail.task}.{tail.kind}"
     try:
-        for piece in follow_logs(files, name, offset=limit + 1, origin="end", follow=False):
-            data += piece.data
-            if len(data) > 2 * limit:  # the task writes as fast as this reads
-                break
+        sizes = tuple(file_sizes(files, name).items())[-MAX_SEGMENTS:]
+        data = b"".join(
+            block
+            for place in last_ranges(sizes, limit)
+            for block in files.read(f"{LOGS}/{name}.{place.file}", place.start, place.end - place.start)
+        )
     except OrchError, OSError:
-        return UNREADABLE
-    return bytes(data)
+        return replace(tail, data=UNREADABLE)
+    if not sizes:
+        return replace(tail, data=UNREADABLE)
+    is_cut = sizes[0][0] > 0 or sum(size for _, size in sizes) > limit
+    return replace(tail, data=data, is_cut=is_cut, files=sizes)
+
+
+def send_segment(runtime: NodeRuntime, request: to_node.SendLogSegment) -> Content:
+    """Send a range of a log file to the run data store. Raises: NotFound if the range is gone, SystemFailure."""
+    path = f"{LOGS}/{request['task']}.{request['kind']}.{request['file']}"
+
+    def blocks(files: AllocFiles) -> Iterator[bytes]:
+        for start in range(request["start"], request["end"], CHUNK_BYTES):
+            size = min(CHUNK_BYTES, request["end"] - start)
+            try:
+                block = b"".join(files.read(path, start, size))
+            except (OrchError, OSError) as error:
+                raise NotFound(f"the node cannot read {path}: {error}") from None
+            if len(block) < size:
+                raise NotFound(f"{path} was truncated")
+            yield block
+
+    return _send(runtime, request["space"], request["alloc_id"], blocks)
 
 
 def send_log(runtime: NodeRuntime, space: str, alloc_id: str, task: str, kind: str) -> Content:
     """Send a stopped task's log to the run data store. Raises: NotFound if the log is gone, SystemFailure."""
+    return _send(runtime, space, alloc_id, lambda files: _blocks(files, f"{task}.{kind}"))
+
+
+def _send(runtime: NodeRuntime, space: str, alloc_id: str, blocks: Callable[[AllocFiles], Iterator[bytes]]) -> Content:
     was_spooled = bool(spooled_tasks(runtime, alloc_id))
     digests = []
     size = 0
     try:
         files = Spool(runtime.data_dir).files(alloc_id) if was_spooled else runtime.files(alloc_id)
         with Remote(runtime.servers.ask_store, ("", ""), is_node=True, space=space) as remote, Sender(remote) as sender:
-            for block in _blocks(files, f"{task}.{kind}"):
+            for block in blocks(files):
                 digests.append(sender.add(block))
                 size += len(block)
             sender.flush()
     except NotFound:
         if not was_spooled and spooled_tasks(runtime, alloc_id):  # the logs have moved during the read
-            return send_log(runtime, space, alloc_id, task, kind)
+            return _send(runtime, space, alloc_id, blocks)
         raise
     return Content(size=size, chunks=b"".join(digests))
 

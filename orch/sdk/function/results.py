@@ -54,8 +54,8 @@ class OutcomeReader:
             return self.client.get(path, namespace=self.namespace, job=self.job_id, **params).data
         except NotFound as error:
             raise NotFound(
-                f"{error}: the results of job {self.job_id!r} end with its garbage collection or purge, so submit it "
-                "again. For a collected job, progress() still has the counts, and the web UI has the failed calls"
+                f"{error}: job {self.job_id!r} was purged, or its results were past their date, so submit it again. "
+                "`orch job keep` keeps the results of a job"
             ) from error
 
     def counts(self) -> OutcomePage:

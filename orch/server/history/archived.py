@@ -1,8 +1,8 @@
-"""Generations and whole logs in the archive. Below a job's prefix:
+"""A job's own records and whole logs in the archive. Below a job's prefix:
 
 chunks/DIGEST                the stored form of each chunk
-generations                  the records of the newest generations, and of an array's items
-logs/ALLOC/TASK.KIND.blob    the chunks of a whole log
+generations                  the records of the newest generations, of items, of results and of long logs
+logs/ALLOC/TASK.KIND.blob    the chunks of a whole log that was stored without segments
 """
 
 from __future__ import annotations
@@ -58,13 +58,19 @@ class ArchivedJob:
         await self._store.archives.convert_stored(key)
         await collected.recall_from_node(self._pieces, self._row)
         state = self._backend.state()
-        lasting = {record.key: record for ranks in stored.lasting_generations(state, key) for record in ranks}
-        records, sizes = await self._store.index.unfold([*lasting.values(), *stored.item_records(state, key)])
+        needed = {record.key: record for ranks in stored.lasting_generations(state, key) for record in ranks}
+        needed |= {record.key: record for record in stored.item_records(state, key) + stored.lasting_blobs(state, key)}
+        records, sizes = await self._store.index.unfold(list(needed.values()))
         if records:
             await self._put_chunks(sizes)
             listing = _Generations(records=tuple(records), sizes=tuple(sizes.items()))
             await self._put_listing(f"{self._prefix}/generations", listing)
         return bool(records)
+
+    async def records(self) -> tuple[DataRecord, ...]:
+        """The job's own records, whose contents `read` gives without a recall."""
+        listing = await self._listing(f"{self._prefix}/generations", _Generations)
+        return () if listing is None else listing.records
 
     async def recall(self) -> None:
         """Copy the generations back into the store."""
@@ -103,10 +109,11 @@ class ArchivedJob:
         """A whole log; None if the archive lacks the log."""
         path = self._pieces.log_path(self._row, tail)
         if (content := await self._listing(f"{path}.blob", Content)) is not None:
-            return content.size, partial(self._read, content)
+            return content.size, partial(self.read, content)
         return await collected.open_plain_log(self._archive, path)
 
-    async def _read(self, content: Content, start: int) -> AsyncIterator[memoryview]:
+    async def read(self, content: Content, start: int) -> AsyncIterator[memoryview]:
+        """Content in chunks, from an offset."""
         first, offset = divmod(start, chunks.CHUNK_BYTES)
         for digest in split_digests(content.chunks)[first:]:
             _, block = await self._chunk(digest)

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from itertools import islice
 from typing import Final, final
@@ -17,10 +17,11 @@ from msgspec.structs import replace
 
 from orch.common.protocols import to_node, to_server
 from orch.common.protocols.messages import CallRequest
+from orch.core.run_data.rules import MAX_DELETIONS
 from orch.core.state.run_data import stored
 from orch.core.state.workloads import job_history as index
 from orch.core.state.workloads.outcome import job_outcome
-from orch.core.watchers.history import is_full, namespaces_losing_results, trim
+from orch.core.watchers.history import is_full, making_room, trim
 from orch.model.allocs.alloc import RUNNING, Allocation
 from orch.model.command import Event, HistoryUpdate
 from orch.model.encoding.codec import pack
@@ -29,22 +30,27 @@ from orch.model.jobs.holds import dependencies_of
 from orch.model.jobs.job import DEAD, SERVICE, Job
 from orch.model.jobs.job_history import (
     HISTORY,
+    MAX_LOG_BYTES,
     NOTHING_STORED,
     OUTPUT_PREFIX,
     SHORT_ID,
+    WHOLE_RESULTS_LEVEL,
     HistoryKey,
     HistoryLoss,
     HistoryPiece,
     JobHistory,
+    LogTail,
 )
 from orch.model.jobs.webhook import subscriptions
 from orch.model.method import Binding
 from orch.model.run_data.owners import HISTORY_OWNER, key_of
+from orch.model.run_data.stored import DataSweep
 from orch.model.runs.calls import Outcome, OutcomePage
-from orch.model.runs.kinds import has_calls
+from orch.model.runs.kinds import has_calls, has_result
 from orch.model.tenants.shares import service_order
 from orch.server.history.batches import Addition, Batches
 from orch.server.history.checkpoints import checkpoint_bytes, drop_checkpoints
+from orch.server.history.long_logs import Stored, store_long_log
 from orch.server.history.losses import record_losses
 from orch.server.history.pieces import NODE_SECONDS, Pieces
 from orch.server.history.replicas import endpoint_record
@@ -57,6 +63,8 @@ RUNNING_SECONDS = 60.0
 """How often the logs of running allocations are stored, and history is trimmed."""
 FLUSH_SECONDS: Final = 30.0
 NODE_FLUSH_SECONDS: Final = 2.0
+TAIL_BYTES = 128 << 10
+"""The end of each log that a piece has. A batch job's longer log is also stored in segments."""
 BATCH_BYTES: Final = 8 << 20
 """The most output that one call fetches from a node, unless one allocation has more."""
 MAX_NODES: Final = 8
@@ -68,6 +76,8 @@ MAX_RECORDS: Final = 200
 FAILURE_BYTES: Final = 4 << 20
 """The tracebacks of failed calls in one record."""
 SLICE_SECONDS: Final = 0.005
+LOGS_GONE: Final = "a node no longer had the logs of an allocation"
+LOG_GAP: Final = f"a log exceeded {MAX_LOG_BYTES >> 30} GiB, or its rotation removed output before that was stored"
 
 
 async def _paced(jobs: Iterable[tuple[str, str]]) -> AsyncIterator[tuple[str, str]]:
@@ -102,6 +112,7 @@ class HistoryKeeper:
         self._backend = pieces.backend
         self._pieces = pieces
         self._term = 0
+        self._level = 0
         self._changed: set[tuple[str, str]] = set()
         """The jobs that may have something to store."""
         self._postponed: set[tuple[str, str]] = set()
@@ -116,6 +127,8 @@ class HistoryKeeper:
         self._final_slots = asyncio.Semaphore(MAX_NODES)
         self._running_slots = asyncio.Semaphore(MAX_NODES)
         self._batches = Batches(self._add)
+        self._unindexed: set[str] = set()
+        """The names of the pieces that are being written, and that the index does not have yet."""
         self._digests: dict[tuple[HistoryKey, str], int] = {}
         """Of the newest partial piece of each job and node."""
         self._wake = asyncio.Event()
@@ -190,12 +203,13 @@ class HistoryKeeper:
 
     async def _round(self) -> None:
         backend = self._backend
-        if self._term != (term := backend.replica.core.status().term):
+        term = backend.replica.core.status().term
+        if (self._term, self._level) != (term, backend.state().level):  # a new level may keep more
             await backend.run_data.catch_up()
             if not backend.state().table_index(HISTORY):
                 await backend.replica.propose(HistoryUpdate())
             self._changed |= {(job.namespace, job.id) for job in backend.state().jobs() if index.has_history(job)}
-            self._term, self._digests = term, {}
+            self._term, self._level, self._digests = term, backend.state().level, {}
         changed, self._changed = self._changed, set()
         is_due = time.monotonic() >= self._next_running
         if is_due:
@@ -225,32 +239,35 @@ class HistoryKeeper:
         self._was_low = is_low
         doubt = max(self._backend.clock.now() - self._backend.clock.deletion_time(), 0)
 
-        async def decide(*, is_low: bool) -> HistoryUpdate:
-            while True:
-                state = self._backend.state()
-                run_data = stored.usage(state, with_history=False)
-                update = trim(state, self._pieces.policy, run_data, now=now, cached=cached, is_low=is_low, doubt=doubt)
-                if not await self._make_room_for_results(update):
-                    return update
+        def decide(*, is_low: bool) -> HistoryUpdate:
+            return trim(self._backend.state(), self._pieces.policy, now=now, cached=cached, is_low=is_low, doubt=doubt)
 
-        update = await decide(is_low=stays_low)
+        update = decide(is_low=stays_low)
         await self._evict(update)
         while is_full(update):
             previous = update
-            update = await decide(is_low=False)
+            update = decide(is_low=False)
             if update == previous:
                 return
             await self._evict(update)
 
-    async def _make_room_for_results(self, update: HistoryUpdate) -> bool:
-        """Delete spare generations where the update would evict a result instead. Returns whether there were any."""
-        commits = self._backend.run_data.commits
-        freed = [await commits.free_spare_generations(namespace) for namespace in namespaces_losing_results(update)]
-        return any(freed)
+    async def make_room(self, namespace: str, size: int) -> bool:
+        """Evict history that is past its date, for a write at the namespace's limit. Returns whether there was any."""
+        backend = self._backend
+        if await self._delete_unlisted({namespace}):
+            return True
+        now = min(backend.clock.now(), backend.clock.deletion_time())
+        update = making_room(backend.state(), self._pieces.policy, namespace, size, now=now)
+        if update == HistoryUpdate():
+            return False
+        before = backend.state().table_index(HISTORY)
+        await self._evict(update)
+        return backend.state().table_index(HISTORY) != before
 
     async def _evict(self, update: HistoryUpdate) -> None:
         if update != HistoryUpdate():
             await record_losses(self._backend, (), update)
+            await self._delete_unlisted({key[0] for key in (*update.evicted, *update.purged)})
         for key in update.evicted_checkpoints:
             if (row := index.histories(self._backend.state()).get(key)) is None or not row.is_checkpoint_evicted:
                 continue  # purged or kept meanwhile
@@ -265,8 +282,29 @@ class HistoryKeeper:
                 result = HistoryUpdate(evicted_outputs=(key,), reasons=((key, loss),))
             await self._backend.replica.propose(result)
 
+    async def _delete_unlisted(self, namespaces: Collection[str]) -> bool:
+        """Delete evicted, replaced and purged pieces, which count against a limit. Returns whether there were any."""
+        if not namespaces or not self._backend.replica.is_leader:
+            return False
+        await self._backend.run_data.catch_up()
+        state = self._backend.state()
+        rows = (row for row in index.histories(state).values() if row.namespace in namespaces)
+        needed = {piece.name for row in rows for piece in row.pieces if piece.size} | self._unindexed
+        records = (record for name in namespaces for record in state.data_records((name, key_of(HISTORY_OWNER), 0)))
+        if keys := tuple(islice((record.key for record in records if record.name not in needed), MAX_DELETIONS)):
+            await self._backend.replica.propose(DataSweep(decided_index=state.index, records=keys))
+        return bool(keys)
+
     async def _add(self, additions: Sequence[Addition]) -> bool:
         """Store the pieces of each namespace together, and then index them. Returns whether all were stored."""
+        names = {row.pieces[0].name for row, data in additions if data}
+        self._unindexed |= names
+        try:
+            return await self._write_and_index(additions)
+        finally:
+            self._unindexed -= names
+
+    async def _write_and_index(self, additions: Sequence[Addition]) -> bool:
         blobs: dict[str, dict[str, bytes]] = {}
         for row, data in additions:
             if data:
@@ -311,11 +349,13 @@ class HistoryKeeper:
         if job is None or job.status != DEAD or not index.has_history(job):
             return None
         key, changed = (*job_key, job.create_index), index.last_change(state, job)
-        if (known := index.histories(state).get(key)) is not None and known.record_index >= changed:
+        if (known := index.histories(state).get(key)) is not None and index.is_recorded(state, job, known):
             return None
         row = replace(self._row(key), record_index=changed, outcome=job_outcome(state, job).status)
         record = index.final_record(state, job)
         try:
+            if index.stores_outcomes(state, job):
+                await self._store_outcomes(key)
             piece, data = await self._pieces.encode(replace(record, calls=await self._calls(job)))
             if index.has_checkpoint(job):
                 with suppress(DataLost, UserError):
@@ -324,7 +364,7 @@ class HistoryKeeper:
             self._changed.add(job_key)
             self._report(error)
             return None
-        size = max(self._output_bytes(key), NOTHING_STORED if index.has_generations(job) else 0)
+        size = max(self._output_bytes(key), NOTHING_STORED if has_result(job) or index.has_generations(job) else 0)
         if size > NOTHING_STORED:
             row = replace(row, webhooks=tuple(sorted({name for name, _ in subscriptions(job)})))
         return replace(row, record=piece, output_bytes=size, after=dependencies_of(job)), data
@@ -340,6 +380,20 @@ class HistoryKeeper:
             self._changed.add(key[:2])
             self._report(error)
             return None
+
+    async def _store_outcomes(self, key: HistoryKey) -> None:
+        """Raises: OrchError."""
+        try:
+            await self._backend.rpc.call(to_server.STORE_OUTCOMES, CallRequest(job=key[:2]))
+        except (UserError, DataLost) as error:
+            if isinstance(error, DataLost) and self._backend.run_data.copies.suspects.is_in_doubt:
+                raise
+            await self._record_loss(key, f"the results of its calls could not be stored: {error}")
+
+    async def _record_loss(self, key: HistoryKey, reason: str) -> None:
+        state = self._backend.state()
+        if index.is_in_state(state, key) and ((row := index.histories(state).get(key)) is None or row.loss is None):
+            await record_losses(self._backend, [(key, reason)], HistoryUpdate())
 
     async def _calls(self, job: Job) -> OutcomePage | None:
         """The counts and the first failed calls of a function run. Raises: OrchError."""
@@ -366,7 +420,7 @@ class HistoryKeeper:
     def _output_bytes(self, key: HistoryKey) -> int:
         """The size of what history keeps of the job's run data."""
         state = self._backend.state()
-        kept = stored.lasting_records(state, key) + stored.item_records(state, key)
+        kept = stored.lasting_records(state, key) + stored.item_records(state, key) + stored.lasting_blobs(state, key)
         kept += [record for record in state.data_records(key) if record.name.startswith(OUTPUT_PREFIX)]
         return stored.size_of(state, kept)
 
@@ -424,7 +478,7 @@ class HistoryKeeper:
             self._running_fetches.discard(node_id)
 
     async def _fetch_namespace(self, node_id: str, allocs: list[Allocation]) -> None:
-        limit = self._pieces.policy.log_kb << 10
+        limit = TAIL_BYTES
         count = max(BATCH_BYTES // (2 * limit * max(len(one.task_states) for one in allocs)), 1)
         count = min(count, MAX_RECORDS)
         try:
@@ -451,11 +505,20 @@ class HistoryKeeper:
     ) -> tuple[list[Addition], dict[tuple[HistoryKey, str], int]]:
         """The new pieces of a node, and the digests of its partial pieces."""
         request = to_node.LogTails(alloc_ids=[alloc.id for alloc in allocs], limit=limit, namespace=allocs[0].namespace)
+        if self._backend.state().level >= WHOLE_RESULTS_LEVEL:
+            request["with_files"] = True
         tails = await self._backend.rpc.call_node(node_id, to_node.LOG_TAILS, request, timeout=NODE_SECONDS)
         groups: dict[tuple[HistoryKey, bool], list[str]] = {}
         for alloc in allocs:
-            if alloc.id in tails:  # or else the node has removed the allocation
-                groups.setdefault((index.key_of(alloc), not alloc.is_client_terminal), []).append(alloc.id)
+            job = self._backend.state().job_of(alloc)
+            if alloc.id not in tails:  # the node has removed the allocation
+                if alloc.is_client_terminal and job is not None and index.awaits_logs(self._backend.state(), job):
+                    await self._record_loss(index.key_of(alloc), LOGS_GONE)
+                continue
+            if job is None or job.type == SERVICE:  # a replica prints for years, so history has only its tails
+                tails[alloc.id] = [replace(tail, files=()) for tail in tails[alloc.id]]
+            is_final = await self._store_long_logs(alloc, tails[alloc.id])
+            groups.setdefault((index.key_of(alloc), not is_final), []).append(alloc.id)
         rows, digests = [], {}
         for (key, is_partial), ids in groups.items():
             content = [tail for one in ids for tail in tails[one]]
@@ -467,9 +530,27 @@ class HistoryKeeper:
                 self._digests.pop((key, node_id), None)
             piece, data = await self._pieces.encode(content) if content else (HistoryPiece(), b"")
             shorts = " ".join(one[:SHORT_ID] for one in ids)
-            is_cut = any(tail.is_cut for tail in content)
+            is_cut = any(tail.is_cut and not tail.files for tail in content)
             piece = replace(piece, node_id=node_id, allocs=shorts, is_partial=is_partial, is_cut=is_cut)
             if piece.awaits_archive and (job := self._backend.state().job(*key[:2])) and job.type == SERVICE:
                 piece = replace(piece, awaits_archive=False)  # the archive's retention starts only at a job's end
             rows.append((replace(self._row(key), logs=(piece,)), data))
         return rows, digests
+
+    async def _store_long_logs(self, alloc: Allocation, tails: Sequence[LogTail]) -> bool:
+        """Returns whether the allocation has ended, and history has all that it will get of its logs."""
+        key, is_final = index.key_of(alloc), alloc.is_client_terminal
+        results = [
+            await store_long_log(self._backend, key, alloc.node_id, tail, is_final=is_final)
+            for tail in tails
+            if tail.files
+        ]
+        job = self._backend.state().job_of(alloc)
+        if Stored.POSTPONED in results and job is not None and index.awaits_logs(self._backend.state(), job):
+            self._postponed.add(key[:2])
+            return False
+        if results and is_final:
+            self._changed.add(key[:2])  # the record has the size of the logs
+            if Stored.WITH_GAP in results:
+                await self._record_loss(key, LOG_GAP)
+        return is_final

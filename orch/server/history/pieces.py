@@ -7,7 +7,6 @@ import hashlib
 import time
 import zlib
 from collections.abc import AsyncIterator, Callable, Mapping
-from contextlib import asynccontextmanager, suppress
 from typing import Final, final
 
 from cachetools import FIFOCache
@@ -15,7 +14,6 @@ from cachetools import FIFOCache
 from orch.common.protocols import to_node
 from orch.common.rpc.transport import NoActor
 from orch.common.storage.archive import Archive
-from orch.core.state.run_data.stored import space_of
 from orch.core.watchers.results import HistoryPolicy
 from orch.model.encoding.codec import pack, unpack
 from orch.model.errors import DataLost, NotFound, OrchError, StorageError, SystemFailure
@@ -23,10 +21,8 @@ from orch.model.jobs.job_history import FinalRecord, HistoryPiece, JobHistory, L
 from orch.model.method import Method, Q, R
 from orch.model.nodes.node import DOWN
 from orch.model.options.server import (
-    ARCHIVE_MAX_PENDING_MB,
     ARCHIVE_RETENTION,
     ARCHIVE_URL,
-    HISTORY_LOG_KB,
     HISTORY_MAX_JOBS,
     HISTORY_MAX_MB,
     HISTORY_RETENTION,
@@ -42,7 +38,7 @@ CACHE_BYTES: Final = 64 << 20
 """The logs of a job are read one stream at a time, and many streams share a piece."""
 CACHE_PIECES: Final = 256
 NODE_SECONDS: Final = 10.0
-EVICTED: Final = "evicted from the history of jobs: see the server option history.max_mb"
+EVICTED: Final = "evicted from the history of jobs; `orch job keep` prevents that"
 
 
 class NodeUnreachable(SystemFailure):
@@ -65,12 +61,10 @@ class Pieces:
         self.backend = backend
         self.policy = HistoryPolicy(
             max_mb=HISTORY_MAX_MB.given(options),
-            log_kb=HISTORY_LOG_KB.of(options),
             max_jobs=HISTORY_MAX_JOBS.given(options),
             has_bucket=backend.run_data.copies.has_bucket,
             output_retention=HISTORY_RETENTION.of(options),
             archive_retention=ARCHIVE_RETENTION.of(options),
-            max_pending_mb=ARCHIVE_MAX_PENDING_MB.given(options),
             archive_url=ARCHIVE_URL.text(options),
         )
         url = self.policy.archive_url
@@ -121,51 +115,6 @@ class Pieces:
             if isinstance(error, NotFound) and not isinstance(error, NoActor):
                 return None
             raise NodeUnreachable(f"cannot read history that a node keeps for the archive: {error}") from error
-
-    async def open_node_log(self, row: JobHistory, node_id: str, tail: LogTail) -> OpenLog | None:
-        """Have a node send a log to the store; None if the node lacks the log. Raises: SystemFailure.
-
-        The chunks are not committed, so they expire like an interrupted upload. The upload to the archive reuses them.
-        """
-        space = space_of(self.backend.state(), row.namespace)
-        wanted = to_node.SendLog(space=space, alloc_id=tail.alloc_id, task=tail.task, kind=tail.kind)
-        content = await self.call_node(node_id, to_node.SEND_LOG, wanted)
-        if content is None:
-            return None
-        contents = self.backend.run_data.contents
-        return content.size, lambda start: contents.blocks(space, content.chunks, start, content.size)
-
-    @asynccontextmanager
-    async def whole_log(
-        self, node_id: str, tail: LogTail, offset: int = 0, origin: str = "start"
-    ) -> AsyncIterator[AsyncIterator[bytes] | None]:
-        """A log from its node, in messages; None if the node no longer has the log. Raises: SystemFailure."""
-        wanted = to_node.LogsRequest(
-            alloc_id=tail.alloc_id,
-            task=tail.task,
-            kind=tail.kind,
-            offset=offset,
-            origin=origin,
-            follow=False,
-            plain=True,
-            with_spool=True,
-        )
-        flow = await self.call_node(node_id, to_node.OPEN_LOGS, wanted)
-
-        async def content(request: to_node.ReadStream) -> AsyncIterator[bytes]:
-            while True:
-                parts = await self.backend.rpc.call_node(node_id, to_node.READ_STREAM, request)
-                for part in parts.parts:
-                    yield part
-                if parts.is_over:
-                    return
-
-        try:
-            yield None if flow is None else content(to_node.ReadStream(flow=flow, wait=10.0))
-        finally:
-            if flow is not None:
-                with suppress(OrchError):
-                    await self.backend.rpc.call_node(node_id, to_node.CLOSE_STREAM, to_node.OfStream(flow=flow))
 
     async def read[T](self, row: JobHistory, piece: HistoryPiece, kind: type[T]) -> T | None:
         """The content of a piece; None if it was evicted. Raises: DataLost, SystemFailure."""

@@ -185,7 +185,7 @@ class Uploader:
         loss = await self._put_piece(archive, row, piece)
         if has_whole_logs and not loss:
             for tail in await self._pieces.read(row, piece, list[LogTail]) or ():
-                if tail.is_cut and not await job.put_log(piece.node_id, tail):
+                if tail.is_cut and not tail.files and not await job.put_log(piece.node_id, tail):
                     loss = "the start of a log was only on a node that no longer has it"
         if piece is row.record and (row.output_bytes or row.outputs_kept_on):
             try:

@@ -41,7 +41,7 @@ from orch.model.errors import BadRequest, DataLost, DiskFull, NoLeader, NotFound
 from orch.model.jobs.job import Job
 from orch.model.jobs.run import KeptWorkerRun
 from orch.model.method import Method, R
-from orch.model.run_data.stored import JobKey, Owner
+from orch.model.run_data.stored import DataSweep, JobKey, Owner
 from orch.model.runs.arrays import REPLACE
 from orch.model.runs.calls import (
     MAX_ITEMS,
@@ -50,6 +50,7 @@ from orch.model.runs.calls import (
     LogEntry,
     Outcome,
     OutcomePage,
+    PrintedOutput,
     Submission,
     entry_name,
     item_slot,
@@ -59,10 +60,11 @@ from orch.model.scheduling.evaluation import ALLOC_STOP
 from orch.model.values import SECOND
 from orch.server.consensus.replica import Replica
 from orch.server.rpc.router import Router
-from orch.server.run_data import item_publishing
+from orch.server.run_data import item_publishing, stored_outcomes
 from orch.server.run_data.call_arguments import CallArguments
 from orch.server.run_data.idle_workers import IdleWorker
 from orch.server.run_data.store import RunDataStore
+from orch.server.run_data.stored_outcomes import StoredPage
 from orch.server.run_data.worker_counts import WorkerCount
 from orch.server.run_data.yielding_workers import YieldingWorkers
 
@@ -161,8 +163,8 @@ class CallLogs:
     async def serve(self, request: CallRequest) -> Grant | OutcomePage:
         """On the leader."""
         is_read = request.exchange is None and request.submission is None and not request.closes
-        if is_read and (log := await self._collected(request.job)) is not None:
-            return await self._page(log, request)
+        if is_read and (page := await self._collected(request)) is not None:
+            return page
         log, job = await self._open(request.job)
         if request.submission is not None:
             return self._if_leading(log, await self._submit(log, job, request.submission))
@@ -444,15 +446,50 @@ class CallLogs:
             log.queue.begin(round_of(job))
         return log, job
 
-    async def _collected(self, key: JobKey) -> _Log | None:
-        """The log of a garbage-collected array, which history keeps."""
-        if (row := collected_job(self._replica.store.snapshot(), *key)) is None:
+    async def _collected(self, request: CallRequest) -> OutcomePage | None:
+        """Respond for a garbage-collected run, from a function's stored outcomes or from an array's log."""
+        if (row := collected_job(self._replica.store.snapshot(), *request.job)) is None:
             return None
         if self._store.recall is not None:
             await self._store.recall(row)
+        if records := stored.outcome_records(self._replica.store.snapshot(), row.key):
+            return await stored_outcomes.read_page(self._store, records, request)
         if not stored.item_records(self._replica.store.snapshot(), row.key):
             return None
-        return await self._loaded(row.key, MAX_ITEMS)
+        return await self._page(await self._loaded(row.key, MAX_ITEMS), request)
+
+    async def store_outcomes(self, request: CallRequest) -> None:
+        """On the leader: store the outcomes of a finished run for history, in place of those of an earlier round."""
+        log, _ = await self._open(request.job)
+        prefix = stored_outcomes.prefix_of(log.head, log.queue.round)
+        async with log.lock:
+            await stored_outcomes.write_pages(self._store, log.owner, prefix, self._stored_pages(log))
+        state = self._replica.store.snapshot()
+        records = stored.outcome_records(state, log.owner)
+        if earlier := tuple(record.key for record in records if not record.name.startswith(prefix)):
+            await self._replica.propose(DataSweep(decided_index=state.index, records=earlier))
+
+    async def _stored_pages(self, log: _Log) -> AsyncIterator[StoredPage]:
+        queue = log.queue
+        counts = OutcomePage(
+            is_logged=True, succeeded=queue.succeeded, failed=queue.failed, total=queue.total if log.kept else 0
+        )
+        outcomes: list[Outcome] = []
+        outputs: dict[int, PrintedOutput] = {}
+        size = 0
+        for number, name in enumerate(log.reports, 1):
+            if size >= PAGE_BYTES:
+                yield StoredPage(page=replace(counts, outcomes=tuple(outcomes)), outputs=outputs)
+                outcomes, outputs, size = [], {}, 0
+            entry = await self._entry(log, name)
+            outcomes += (outcome for outcome in entry.outcomes if entry.round == queue.round or not outcome.is_error)
+            size += sum(len(outcome.head) + 1024 for outcome in entry.outcomes)
+            if entry.output is not None:
+                outputs[entry.outcomes[0].call] = entry.output
+                size += len(pack(entry.output))
+            if number % LOAD_AT_ONCE == 0:
+                await asyncio.sleep(0)
+        yield StoredPage(page=replace(counts, outcomes=tuple(outcomes)), outputs=outputs)
 
     async def _loaded(self, owner: Owner, total: int, keep_seconds: float | None = None) -> _Log:
         term = self._term()

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 from operator import attrgetter
 from typing import Final, final
@@ -13,11 +13,12 @@ from msgspec.structs import replace
 from orch.core.run_data import rules
 from orch.core.run_data.protocol import MAX_BATCH, Commit, Describe, Done, Reserve, Reserved, batches
 from orch.core.run_data.rules import Voters
-from orch.core.state.apply.run_data import over_limit
-from orch.core.state.run_data import named_data, stored
-from orch.core.state.workloads.job_history import kept_bytes
+from orch.core.state.apply.run_data import ADVICE, over_limit
+from orch.core.state.run_data import largest, named_data, stored
+from orch.core.state.workloads.job_history import history_bytes
 from orch.core.state.workloads.releases import named_releases
 from orch.model.errors import BadRequest, ChunksMissing, Conflict, DiskFull, PreconditionFailed, Unavailable
+from orch.model.jobs.job_history import WHOLE_RESULTS_LEVEL
 from orch.model.run_data import spans
 from orch.model.run_data.owners import HISTORY_OWNER, owner_in
 from orch.model.run_data.segments import has_member, masks_of
@@ -47,7 +48,9 @@ from orch.server.run_data.unfinished import Unfinished
 
 MAX_WARNING_LENGTH: Final = 2000
 KEPT_BYTES: Final = 1 << 30
-"""Less than `upkeep.LOW_BYTES`, so that unused chunks and history make way before a namespace is rejected."""
+"""Less than `upkeep.LOW_BYTES`, so that unused chunks and old history make way before a namespace is rejected."""
+ROOM_STEPS: Final = 16
+"""A rejected commit does not say how much it lacks, so history makes way by this part of the limit at a time."""
 
 
 @final
@@ -73,6 +76,8 @@ class Commits:
         self._folding = folding
         self._repair = repair
         self.unfinished = Unfinished(host, copies.index)
+        self.evict_history: Callable[[str, int], Awaitable[bool]] | None = None
+        """Set by job history: evicts so many bytes of a namespace that are past their date, and says if it did."""
 
     async def reserve(self, request: Reserve) -> Reserved:
         """Raises: BadRequest, NotFound, SystemFailure."""
@@ -81,8 +86,22 @@ class Commits:
         if any(size for _, size in request.chunks):
             await self._ownership.confirm(will_write=True)
         space = request.scope.space or stored.space_of(self._host.state(), request.scope.namespace)
-        with self._folding.yielding(space):
-            return await self._reserve(space, request)
+        async with self._naming_largest(namespace_of(space)):
+            with self._folding.yielding(space):
+                return await self._reserve(space, request)
+
+    @asynccontextmanager
+    async def _naming_largest(self, namespace: str) -> AsyncIterator[None]:
+        """Have a rejection at a limit name what takes the most space."""
+        try:
+            yield
+        except (BadRequest, DiskFull) as error:
+            if str(error).endswith(ADVICE) or isinstance(error, DiskFull):
+                state = self._host.state()
+                tables = stored.chunks(state), stored.segments(state)
+                owners = largest.deletable_owners(state, namespace)
+                error.args = (str(error) + await self._workers.on_thread(largest.note, owners, *tables),)
+            raise
 
     async def _reserve(self, space: str, request: Reserve) -> Reserved:
         while True:
@@ -150,11 +169,14 @@ class Commits:
             await self.unfinished.check(namespace, space, limit, {digest for digest, _ in request.chunks})
 
     async def _limit(self, namespace: str) -> tuple[int, int]:
-        """The namespace's limit, and what its caches and its kept results take of that."""
+        """The namespace's limit, and what its caches take of that."""
         limit = policy_of(self._host.state().namespace(namespace)).max_stored_bytes
-        if not limit:
-            return 0, 0
-        return limit, await self._host.cached_bytes(namespace) + kept_bytes(self._host.state(), namespace)
+        return (limit, await self._host.cached_bytes(namespace)) if limit else (0, 0)
+
+    def _uncounted_bytes(self, namespace: str) -> int:
+        """What counts against the namespace's limit, although the state machine of the previous level leaves it out."""
+        state = self._host.state()
+        return 0 if state.level >= WHOLE_RESULTS_LEVEL else history_bytes(state, namespace)
 
     async def _check_limit(self, request: Reserve, new_bytes: int) -> None:
         """Rejects early what the commit would reject. A client that states too little only learns of that later."""
@@ -162,12 +184,18 @@ class Commits:
         limit, cached = await self._limit(namespace)
         more = max(request.sent_bytes, 0) + new_bytes
         while limit and more:
-            used = stored.usage(self._host.state(), with_history=False)[namespace]
-            staying = 0 if request.replaces else used
-            if staying + cached + more <= limit:
+            used = stored.usage(self._host.state())[namespace]
+            staying = history_bytes(self._host.state(), namespace) if request.replaces else used
+            if (excess := staying + cached + more - limit) <= 0:
                 return
-            if cached + more > limit or not await self.free_spare_generations(namespace):
+            if cached + more > limit or not await self.make_room(namespace, excess):
                 raise over_limit(namespace, used, more, limit, cached)
+
+    async def make_room(self, namespace: str, size: int) -> bool:
+        """Evict history that is past its date, or else spare generations. Returns whether the namespace had either."""
+        if self.evict_history is not None and await self.evict_history(namespace, size):
+            return True
+        return await self.free_spare_generations(namespace)
 
     async def free_spare_generations(self, namespace: str) -> bool:
         """Delete the generations that stay only while there is room. Returns whether the namespace had any."""
@@ -200,7 +228,8 @@ class Commits:
         if teams <= {namespace} or room - new_bytes >= capacity // 4:
             return
         if not is_within_share(use, namespace, new_bytes, capacity, at_least=2):
-            raise DiskFull(f"{why(Pool.RUN_DATA, namespace)}: purge finished jobs, or have disk space added")
+            advice = "purge finished jobs with `orch job stop -purge JOB`, or have disk space added"
+            raise DiskFull(f"{why(Pool.RUN_DATA, namespace)}: {advice}")
 
     async def commit(self, request: Commit) -> Done:
         """Raises: ChunksMissing, Conflict, BadRequest, NotFound, SystemFailure."""
@@ -208,8 +237,9 @@ class Commits:
             raise BadRequest("a commit needs a record")
         rules.check_sizes(request.records)
         self._durability.term()
-        with self._folding.yielding(stored.space_of(self._host.state(), request.job[0])):
-            return await self._commit(request)
+        async with self._naming_largest(request.job[0]):
+            with self._folding.yielding(stored.space_of(self._host.state(), request.job[0])):
+                return await self._commit(request)
 
     async def _commit(self, request: Commit) -> Done:
         arrival_index = self._host.state().index
@@ -227,7 +257,8 @@ class Commits:
             layout = stored.layout(self._host.state(), space)
             checked, index = await self._durability.checked(partial(self._check_durable, space, request))
             self._check_exit_is_current(request, arrival_index)
-            command = DataCommit(records=self._completed(checked), checked_index=index, limit=limit, cached=cached)
+            taken = cached + self._uncounted_bytes(request.job[0]) if limit else 0
+            command = DataCommit(records=self._completed(checked), checked_index=index, limit=limit, cached=taken)
             try:
                 await self._host.propose(command)
                 return Done()
@@ -235,7 +266,7 @@ class Commits:
                 if layout == stored.layout(self._host.state(), space):  # otherwise rows may only have been folded
                     raise
             except BadRequest:
-                if not (limit and await self.free_spare_generations(request.job[0])):
+                if not (limit and await self.make_room(request.job[0], limit // ROOM_STEPS + 1)):
                     raise
 
     def _check_exit_is_current(self, request: Commit, arrival_index: int) -> None:

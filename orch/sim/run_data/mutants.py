@@ -90,7 +90,7 @@ RUN_DATA_MUTANTS: Final = (
     Mutant("a lost attempt may still commit", rules, "writer_index", called_with(is_generation=False)),
     Mutant("a generation counts before all ranks have committed", stored, "is_complete", always(True)),
     Mutant("a cut has no barriers", cuts, "_progress", altered(lambda order: replace(order, stage=Stage.CONFIRMED))),
-    Mutant("history counts against the quota", apply_stored, "_count", _with_first(is_history=False)),
+    Mutant("history counts as live data", apply_stored, "_count", _with_first(is_history=False)),
     Mutant("garbage collection drops the newest generation", stored, "lasting_records", always([])),
     Mutant("failures displace a good generation", apply_stored, "kept", altered(lambda staying: staying[:1])),
     Mutant("the records of a purged job stay", apply_stored, "_end_job", always(None)),

@@ -16,22 +16,23 @@ def test_gigabytes_stay_for_the_retention_and_small_outputs_longer():
     assert decide(rows, days=6) == decide(rows, max_mb=1024, has_bucket=True) == HistoryUpdate()
     expected = HistoryUpdate(evicted_checkpoints=(trained.key,), evicted_outputs=(large.key,))
     update = decide(rows, days=8)
-    assert replace(update, reasons=()) == replace(decide(rows, max_mb=1024), reasons=()) == expected
+    assert replace(update, reasons=()) == replace(decide(rows, days=8, max_mb=1024), reasons=()) == expected
     assert [key for key, _ in update.reasons] == [trained.key, large.key]
-    assert decide([small], days=1000, is_low=True) == HistoryUpdate()
+    assert decide([small], days=1000) == HistoryUpdate()
 
 
-def test_a_store_that_is_low_on_space_evicts_gradually_and_says_so():
+def test_a_store_that_is_low_on_space_evicts_gradually_what_is_past_its_date():
     rows = [job("a", number, MIB, 2000 * MIB) for number in (1, 2)]
-    update = decide(rows, is_low=True)
+    assert decide(rows, is_low=True) == HistoryUpdate()
+    update = decide(rows, days=8, is_low=True, max_mb=10_000)
     assert update.evicted_checkpoints == (rows[0].key,)
-    assert [(key, loss.reason) for key, loss in update.lost] == [(rows[0].key, LOW_SPACE)]
+    assert [(key, loss.reason) for key, loss in update.reasons] == [(rows[0].key, LOW_SPACE)]
 
 
 def test_the_largest_namespace_gives_way():
     rows = [job("b", 1, 10_000), *(job("a", number, 400 * MIB) for number in (2, 3, 4))]
     assert replace(decide(rows, days=8), reasons=()) == HistoryUpdate(evicted_outputs=(rows[1].key,))
-    assert replace(decide(rows, max_jobs=3), reasons=()) == HistoryUpdate(purged=(rows[1].key,))
+    assert replace(decide(rows, days=8, max_mb=10_000, max_jobs=3), reasons=()) == HistoryUpdate(purged=(rows[1].key,))
 
 
 @pytest.mark.parametrize("piece", ["is_archived", "awaits_archive"])

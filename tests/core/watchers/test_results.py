@@ -5,10 +5,10 @@ from types import SimpleNamespace
 from msgspec.structs import replace
 
 from orch.core.watchers import history
-from orch.core.watchers.history import BUDGET, EXPIRED, LOW_SPACE, NO_ARCHIVE, QUOTA, TOO_MANY, TOO_MUCH
+from orch.core.watchers.history import BUDGET, EXPIRED, LOW_SPACE, NO_ARCHIVE, QUOTA, TOO_MANY
 from orch.core.watchers.results import HistoryPolicy, expiry_of
 from orch.model.command import HistoryUpdate
-from orch.model.jobs.job_history import HistoryLoss, ResultExpiry
+from orch.model.jobs.job_history import NOTHING_STORED, HistoryLoss, ResultExpiry
 from orch.model.run_data.segments import Segment
 from orch.model.run_data.stored import DataUsage
 from orch.model.tenants.security import NO_POLICY, Namespace
@@ -63,9 +63,9 @@ def outputs_go(reason, number=1):
     kept=(row(is_kept=True), {}, ResultExpiry(is_kept=True, is_stored=True)),
     kept_before_its_end=(row(outputs=0, is_kept=True), {}, ResultExpiry(is_kept=True)),
     evicted=(row(outputs=0, eviction=EVICTION, expires_at=5), {}, ResultExpiry(eviction=EVICTION)),
-    bucket=(row(), {"has_bucket": True}, ResultExpiry(is_stored=True)),
-    bucket_with_max_mb=(row(), {"has_bucket": True, "max_mb": 1}, ResultExpiry(time=1 + WEEK, is_stored=True)),
-    bucket_with_max_jobs=(row(), {"has_bucket": True, "max_jobs": 1}, ResultExpiry(time=1 + WEEK, is_stored=True)),
+    bucket=(row(), {"has_bucket": True}, ResultExpiry(time=1 + WEEK, is_stored=True)),
+    run_that_only_printed=(row(outputs=NOTHING_STORED), {}, ResultExpiry(time=1 + WEEK)),
+    finished_before_the_archive=(row(), ARCHIVE, ResultExpiry(time=1 + WEEK, is_stored=True)),
     only_in_the_archive=(archived(outputs=0), ARCHIVE, ResultExpiry(time=1 + MONTH, is_stored=True)),
     nothing_in_the_archive=(row(outputs=0), ARCHIVE, ResultExpiry()),
     kept_without_a_copy=(row(outputs=0, is_kept=True), ARCHIVE, ResultExpiry(is_kept=True)),
@@ -87,7 +87,6 @@ def test_time_of_notice_with(policy, notice):
 
 
 LOW = {"is_low": True}
-FULL_ARCHIVE = {**ARCHIVE, "max_pending_mb": 3000}
 
 
 @cases(
@@ -101,17 +100,23 @@ FULL_ARCHIVE = {**ARCHIVE, "max_pending_mb": 3000}
     purged_row=([row(is_purged=True)], MONTH, {}, {}),
     bucket=([row()], MONTH, {"has_bucket": True}, {}),
     bucket_with_max_mb=([row()], MONTH, {"has_bucket": True, "max_mb": 1}, outputs_go(BUDGET)),
-    max_mb_ignores_the_retention=([row()], 5, {"max_mb": 1}, outputs_go(BUDGET)),
-    max_jobs_ignores_the_retention=([row(), row(2)], 5, {"max_jobs": 1}, {"purged": [1], "reasons": {1: TOO_MANY}}),
-    max_jobs_without_a_result=([row(outputs=0), row(2)], 5, {"max_jobs": 1}, {"purged": [1]}),
+    max_mb_before_the_date=([row()], WEEK, {"max_mb": 1}, {}),
+    max_jobs_before_the_date=([row(), row(2), row(3, NOTHING_STORED)], WEEK, {"max_jobs": 1}, {}),
+    max_jobs_after_the_date=(
+        [row(1, MIB), row(2, MIB)],
+        MONTH,
+        {"max_jobs": 1},
+        {"purged": [1], "reasons": {1: TOO_MANY}},
+    ),
+    max_jobs_without_a_date=([row(outputs=0), row(2, 0)], 5, {"max_jobs": 1}, {"purged": [1]}),
     max_jobs_with_an_archive=(
         [archived(), archived(2)],
         *(5, {**ARCHIVE, "max_jobs": 1}, {"evicted_outputs": [1], "evicted": [1]}),
     ),
-    max_jobs_without_a_copy=([row(outputs=0), row(2)], 5, {**ARCHIVE, "max_jobs": 1}, {"purged": [1]}),
+    max_jobs_without_a_copy=([row(outputs=0), row(2, 0)], 5, {**ARCHIVE, "max_jobs": 1}, {"purged": [1]}),
     max_jobs_after_the_archive_was_removed=(
-        [archived(), row(2)],
-        *(5, {"max_jobs": 1}, {"purged": [1], "reasons": {1: TOO_MANY}}),
+        [archived(outputs=MIB), row(2, MIB)],
+        *(MONTH, {"max_jobs": 1}, {"purged": [1], "reasons": {1: TOO_MANY}}),
     ),
     long_before_the_notice=([hooked()], WEEK - DAY, {}, {}),
     notice=([hooked()], WEEK - DAY + 1, {}, {"expiring": {1: WEEK + 1}}),
@@ -120,7 +125,7 @@ FULL_ARCHIVE = {**ARCHIVE, "max_pending_mb": 3000}
     late_notice_delays_the_eviction=([hooked()], MONTH, {}, {"expiring": {1: MONTH + DAY}}),
     before_the_announced_time=([hooked(expires_at=MONTH)], MONTH - 1, {}, {}),
     at_the_announced_time=([hooked(expires_at=MONTH)], MONTH, {}, outputs_go(BUDGET)),
-    no_notice_of_a_past_eviction=([hooked()], 5, {"max_mb": 1}, outputs_go(BUDGET)),
+    max_mb_awaits_the_notice=([hooked()], MONTH, {"max_mb": 1}, {"expiring": {1: MONTH + DAY}}),
     large_logs_await_no_notice=(
         [hooked(outputs=0, record=replace(row().record, size=2000 * MIB))],
         *(5, {}, {"evicted": [1]}),
@@ -133,25 +138,17 @@ FULL_ARCHIVE = {**ARCHIVE, "max_pending_mb": 3000}
     ),
     empty_row_awaits_no_notice=([hooked(outputs=0, record=None)], 5, {}, {"purged": [1]}),
     upload_is_pending=([pending()], 2 * MONTH, {**ARCHIVE, **LOW}, {}),
-    too_much_is_pending=(
-        [pending(), pending(2)],
-        *(5, FULL_ARCHIVE, {"evicted_checkpoints": [1], "lost": {1: TOO_MUCH}, "reasons": {1: TOO_MUCH}}),
-    ),
-    pending_outputs_and_kept_checkpoints_stay=([pending(is_kept=True), pending(2, 2000 * MIB, 0)], 5, FULL_ARCHIVE, {}),
     archive_that_was_removed=(
         [pending(outputs=0, checkpoint=0, record=replace(pending().record, size=2 * MIB))],
         *(5, {"max_mb": 1}, {"evicted": [1], "lost": {1: NO_ARCHIVE}}),
     ),
     outputs_that_awaited_a_removed_archive=([pending(1, 2000 * MIB, 0)], MONTH, {}, outputs_go(BUDGET)),
-    low_space=([row()], 5, LOW, {**outputs_go(LOW_SPACE), "lost": {1: LOW_SPACE}}),
+    low_space_before_the_date=([row(), row(2, NOTHING_STORED)], WEEK, LOW, {}),
+    low_space_after_the_date=([row(outputs=MIB)], MONTH, LOW, {**outputs_go(LOW_SPACE), "evicted": [1]}),
+    low_space_before_the_announced_time=([hooked(expires_at=MONTH)], MONTH - 1, LOW, {}),
     low_space_with_an_archived_copy=([archived()], 5, {**ARCHIVE, **LOW}, {"evicted_outputs": [1]}),
     low_space_after_the_retention=([row()], MONTH, LOW, outputs_go(BUDGET)),
-    low_space_with_a_clock_in_doubt=(
-        [row()],
-        WEEK + 1,
-        {**LOW, "doubt": 1},
-        {**outputs_go(LOW_SPACE), "lost": {1: LOW_SPACE}},
-    ),
+    low_space_with_a_clock_in_doubt=([row()], WEEK + 1, {**LOW, "doubt": 1}, {}),
     bucket_spares_no_row_without_a_result=(
         [row(outputs=1, record=replace(row().record, size=2000 * MIB))],
         *(MONTH, {"has_bucket": True}, {"evicted": [1], "evicted_outputs": [1]}),
@@ -161,7 +158,7 @@ def test_trim_with(rows, now, policy, expected):
     policy = dict(policy)
     state = state_of(*rows)
     settings = {name: policy.pop(name) for name in ("is_low", "doubt") if name in policy}
-    update = history.trim(state, HistoryPolicy(**policy), {}, now=now, **settings)
+    update = history.trim(state, HistoryPolicy(**policy), now=now, **settings)
     assert summary(update) == expected
     assert update.time == (now if update.expiring else 0)
 
@@ -170,43 +167,52 @@ def result(number, **fields):
     return replace(row(number, 10_000, record=None), **fields)
 
 
-def lost_to_the_quota(number):
-    return {**outputs_go(QUOTA, number), "lost": {number: QUOTA}}
-
-
 TWO_RESULTS = [result(1), result(2)]
+OLD_RESULTS = [result(number, updated_at=number - WEEK) for number in (1, 2)]
 LOGS = row(3, 0)
 TWINS = Segment(id=1, space="1-default", digest=b"", packed_sizes=b"", condition="restored")
 
 
 @cases(
     "rows, history_bytes, used, cached, expected",
-    at_the_limit=(TWO_RESULTS, 20_000, 10_000, 0, {}),
-    above_the_limit=(TWO_RESULTS, 20_000, 10_001, 0, lost_to_the_quota(1)),
-    far_below_the_limit_with_other_history=(TWO_RESULTS, 50_000, 10_000, 0, {}),
-    chunks_shared_with_a_live_run=(TWO_RESULTS, 19_999, 10_001, 0, {}),
-    oldest_result_is_kept=([result(1, is_kept=True), result(2)], 20_000, 10_001, 0, lost_to_the_quota(2)),
-    result_after_its_retention=([result(1, updated_at=-WEEK), result(2)], 20_000, 10_001, 0, outputs_go(QUOTA)),
-    no_result_makes_way_for_a_cache=(TWO_RESULTS, 20_000, 0, 50_000, {}),
-    logs_make_way_for_a_cache=([*TWO_RESULTS, LOGS], 22_000, 0, 8001, {"evicted": [3]}),
+    at_the_limit=(OLD_RESULTS, 20_000, 10_000, 0, {}),
+    above_the_limit=(OLD_RESULTS, 20_000, 10_001, 0, outputs_go(QUOTA)),
+    before_the_date=(TWO_RESULTS, 20_000, 50_000, 50_000, {}),
+    run_that_only_printed=([row(1, NOTHING_STORED)], 2000, 50_000, 0, {}),
+    chunks_shared_with_a_live_run=(OLD_RESULTS, 19_999, 10_001, 0, {}),
+    oldest_result_is_kept=(
+        [replace(OLD_RESULTS[0], is_kept=True), OLD_RESULTS[1]],
+        20_000,
+        10_001,
+        0,
+        outputs_go(QUOTA, 2),
+    ),
+    logs_without_a_date_make_way_for_a_cache=([*TWO_RESULTS, LOGS], 22_000, 0, 8001, {"evicted": [3]}),
     cache_that_fits=([*TWO_RESULTS, LOGS], 22_000, 0, 8000, {}),
-    cache_that_fits_after_an_eviction=([*TWO_RESULTS, LOGS], 22_000, 8001, 9999, lost_to_the_quota(1)),
-    logs_of_a_lost_result=([row(1, 10_000)], 12_000, 30_000, 0, {**lost_to_the_quota(1), "evicted": [1]}),
-    early_logs_are_no_loss=([row(1, 1)], 2001, 30_000, 0, {"evicted": [1], "evicted_outputs": [1]}),
-    twins_after_a_restore=([*TWO_RESULTS, TWINS], 20_000, 10_001, 0, {}),
+    twins_after_a_restore=([*OLD_RESULTS, TWINS], 20_000, 10_001, 0, {}),
 )
 def test_quota_of_30_kb_with(rows, history_bytes, used, cached, expected):
     namespace = Namespace(name="default", create_index=1, policy=replace(NO_POLICY, max_stored_bytes=30_000))
     state = state_of(*rows, namespace, DataUsage(namespace="default", total=history_bytes + used, live=used))
-    update = history.trim(state, HistoryPolicy(), {"default": used}, now=5, cached={"default": cached})
-    assert summary(update) == expected
-    assert history.namespaces_losing_results(update) == ["default"] * ("reasons" in expected)
+    assert summary(history.trim(state, HistoryPolicy(), now=5, cached={"default": cached})) == expected
+
+
+@cases(
+    "rows, size, evicted",
+    before_the_date=(TWO_RESULTS, 1, []),
+    only_what_is_needed=(OLD_RESULTS, 10_000, [1]),
+    all_that_is_due=([*OLD_RESULTS, result(3)], 50_000, [1, 2]),
+    another_namespace=([replace(OLD_RESULTS[0], namespace="team")], 1, []),
+)
+def test_room_for_a_write_with(rows, size, evicted):
+    update = history.making_room(state_of(*rows), HistoryPolicy(), "default", size, now=5)
+    assert [key[2] for key in update.evicted_outputs] == evicted
 
 
 def test_the_quota_evicts_nothing_that_awaits_the_archive():
     namespace = Namespace(name="default", policy=replace(NO_POLICY, max_stored_bytes=1))
     state = state_of(pending(), namespace, DataUsage(namespace="default", total=3000 * MIB))
-    assert history.trim(state, HistoryPolicy(**ARCHIVE), {}, now=5) == HistoryUpdate()
+    assert history.trim(state, HistoryPolicy(**ARCHIVE), now=5) == HistoryUpdate()
 
 
 @cases(
@@ -214,7 +220,7 @@ def test_the_quota_evicts_nothing_that_awaits_the_archive():
     oldest_first=([row(2), row(1), row(3, updated_at=DAY + 1)], WEEK, {}, [1, 2]),
     start_of_the_notice=([row()], WEEK - DAY + 1, {}, [1]),
     before_the_notice=([row()], WEEK - DAY, {}, []),
-    announced_already=([hooked(expires_at=MONTH)], WEEK, {}, [1]),
+    announced_already=([hooked(expires_at=WEEK + HOUR)], WEEK, {}, [1]),
     small_result=([row(outputs=MIB)], WEEK, {}, []),
     kept=([row(is_kept=True)], WEEK, {}, []),
     job_in_the_state=([row(), version(0, job_id="job-1", CreateIndex=1)], WEEK, {}, []),
@@ -234,7 +240,7 @@ def test_results_that_expire_soon_with(rows, now, policy, numbers):
 )
 def test_a_command_is_bounded_and_then_counts_as_full(monkeypatch, rows, policy, part, count):
     monkeypatch.setattr(history, "MAX_KEYS", 4)
-    update = history.trim(state_of(*rows), HistoryPolicy(**policy), {}, now=MONTH)
+    update = history.trim(state_of(*rows), HistoryPolicy(**policy), now=MONTH)
     assert (len(getattr(update, part)), history.is_full(update)) == (count, True)
     assert not history.is_full(replace(update, **{part: getattr(update, part)[:1]}))
 
@@ -242,11 +248,11 @@ def test_a_command_is_bounded_and_then_counts_as_full(monkeypatch, rows, policy,
 def test_the_default_number_of_jobs_spares_the_retained_results(monkeypatch):
     monkeypatch.setattr(history, "HISTORY_MAX_JOBS", SimpleNamespace(default=1))
     state = state_of(row(1, MIB), row(2, MIB), row(3, 0), row(4, 0))
-    assert summary(history.trim(state, HistoryPolicy(), {}, now=5)) == {"purged": [3]}
+    assert summary(history.trim(state, HistoryPolicy(), now=5)) == {"purged": [3]}
 
 
 def test_an_evicted_result_frees_the_budget_for_other_namespaces():
     namespace = Namespace(name="team", policy=replace(NO_POLICY, max_stored_bytes=1))
     rows = result(1, namespace="team", output_bytes=MIB // 2), result(2, output_bytes=MIB)
     state = state_of(*rows, namespace, DataUsage(namespace="team", total=MIB // 2))
-    assert summary(history.trim(state, HistoryPolicy(max_mb=1), {}, now=5)) == lost_to_the_quota(1)
+    assert summary(history.trim(state, HistoryPolicy(max_mb=1), now=MONTH)) == outputs_go(QUOTA)

@@ -35,11 +35,11 @@ def finish(node, wanted):
 def test_logs_outlast_a_collection_for_the_history_of(node, job_type, is_kept):
     runtime, runner = node.client, finish(node, mock_job(PRINTS, type=job_type))
     alloc_id = runner.alloc.id
-    tails = log_tails(runtime, [alloc_id, "unknown"], 5)
+    tails = log_tails(runtime, {"alloc_ids": [alloc_id, "unknown"], "limit": 5})
     assert (list(tails), len(tails[alloc_id]), spooled_tasks(runtime, alloc_id)) == ([alloc_id], 1, ())
     runtime.collect(alloc_id)
     assert (runner.folders.root.exists(), list(runtime.runners())) == (False, [])
-    assert log_tails(runtime, [alloc_id], 5) == (tails if is_kept else {})
+    assert log_tails(runtime, {"alloc_ids": [alloc_id], "limit": 5}) == (tails if is_kept else {})
 
 
 def test_a_collected_allocation_stays_known_until_its_end_is_reported(node):
@@ -49,7 +49,7 @@ def test_a_collected_allocation_stays_known_until_its_end_is_reported(node):
     outcome(runner)
     node.client.collect()
     assert (runner.folders.root.exists(), list(node.client.runners())) == (False, [runner])
-    assert log_tails(node.client, [runner.alloc.id], 5) == {}, "removed logs are not empty logs"
+    assert log_tails(node.client, {"alloc_ids": [runner.alloc.id], "limit": 5}) == {}, "removed logs are not empty logs"
 
 
 def test_a_deleted_allocation_holds_its_resources_until_its_task_has_exited(node):

@@ -46,8 +46,10 @@ def test_a_log_is_sent_to_its_namespaces_store(node, alloc_id, monkeypatch, move
 
 
 def test_the_tail_of_a_log_that_moves_during_the_read(node, alloc_id, monkeypatch):
-    collect_before(node, monkeypatch, "_end_of")
-    assert [tail.data for tail in tails.log_tails(node.client, [alloc_id], 100)[alloc_id]] == [WORDS]
+    collect_before(node, monkeypatch, "_with_end")
+    assert [tail.data for tail in tails.log_tails(node.client, {"alloc_ids": [alloc_id], "limit": 100})[alloc_id]] == [
+        WORDS
+    ]
 
 
 @pytest.fixture

@@ -4,8 +4,9 @@ import pytest
 
 import orch
 from orch.model.errors import BadRequest
-from tests.support.history import cli, world_of
-from tests.support.wait import wait_until
+from orch.model.values import DAY
+from tests.server.history.archive_state import trim
+from tests.support.history import cli, maintain, world_of
 
 
 @pytest.mark.slow
@@ -26,14 +27,46 @@ def test_collected_runs_are_listed_by_prefix_and_not_run_again_without_their_cod
             cli(world, "job", "status", "train")
 
 
-def test_a_collected_map_keeps_its_counts_and_says_where_its_results_went(tmp_path, short_rounds):
-    with world_of(tmp_path, {}) as world:
-        invert = orch.function(cluster=orch.Cluster(world.client), memory=100)(lambda number: 1 / number)
-        job = invert.map([1, 0, 2], max_parallel=1)
-        assert job.results(60, return_errors=True)[2] == 0.5
-        wait_until(lambda: job.describe()["Status"] == "dead")
+def test_a_collected_map_keeps_its_results_until_its_date(tmp_path, short_rounds, monkeypatch):
+    monkeypatch.setattr("orch.server.run_data.calls.PAGE_BYTES", 1)
+    with world_of(tmp_path, {"history.max_jobs": "1"}) as world:
+        repeat = orch.function(cluster=orch.Cluster(world.client), memory=100)(lambda size: b"x" * (10**7 // size))
+        job = repeat.map([1, 0, 10**7, 1000, 2000], max_parallel=1)
+
+        def results():
+            values = orch.Cluster(world.client).job(job.id).results(60, return_errors=True)
+            return [len(value) if isinstance(value, bytes) else value.traceback for value in values]
+
+        before = results()
+        assert (before[0], before[2:]) == (10**7, [1, 10_000, 5000]) and "ZeroDivisionError" in before[1]
         world.collect(job.id)
-        assert (job.progress().succeeded, job.progress().failed) == (2, 1)
-        for read in (job.results, job.retry_failed):
-            with pytest.raises(orch.NotFound, match="end with its garbage collection"):
-                read(60)
+        maintain(world, later=2 * 86400)
+        assert results() == before
+        assert (job.progress().succeeded, job.progress().failed) == (4, 1)
+        key = world.row(job.id).key
+        names = world.cluster.read(lambda state: [one.name for one in state.data_records(key)])
+        assert not any(name.startswith(("calls-", "input", "part-")) for name in names)
+        expiry = world.client.get("/v1/history/expiry", job=job.id).data
+        assert expiry["Time"] == world.row(job.id).updated_at + 7 * DAY
+        assert "results" in expiry["Stored"] and not expiry.get("Gone")
+        with pytest.raises(BadRequest, match="garbage-collected together with its upload"):
+            job.retry_failed(60)
+        world.client.put("/v1/namespace/default", {"Name": "default", "Policy": {"MaxStoredBytes": 1}})
+        trim(world, later=6 * DAY)
+        assert results() == before
+        trim(world, later=8 * DAY)
+        with pytest.raises(orch.NotFound, match=r"past their date|not found"):
+            results()
+
+
+def test_the_calls_of_a_kept_worker_outlive_garbage_collection(tmp_path, short_rounds):
+    with world_of(tmp_path, {}) as world:
+        cluster = orch.Cluster(world.client)
+        double = orch.function(cluster=cluster, memory=100, keep_warm="1m")(lambda number: print("hi") or 2 * number)
+        calls = [double.submit(number) for number in (1, 2)]
+        assert [call.result(60) for call in calls] == [2, 4]
+        before = world.client.get("/v1/calls", job=calls[0].id, call=1).data
+        world.client.put("/v1/calls/close", {}, job=calls[0].id)
+        world.collect(calls[0].id)
+        assert world.client.get("/v1/calls", job=calls[0].id, call=1).data == before
+        assert [cluster.job(call.id, call=call.position).result(60) for call in calls] == [2, 4]

@@ -24,7 +24,7 @@ TRAIN = "echo weights > local/model; echo epoch 1; echo loss is NaN >&2; exit 3"
 
 @pytest.fixture(scope="module")
 def world(tmp_path_factory, short_rounds):
-    with world_of(tmp_path_factory.mktemp("history"), {"acl_enabled": "1", "history.log_kb": "4"}, servers=3) as made:
+    with world_of(tmp_path_factory.mktemp("history"), {"acl_enabled": "1"}, servers=3) as made:
         yield made
 
 
@@ -82,10 +82,10 @@ def test_history_follows_the_acl_and_ends_with_its_namespace(world):
     assert stored(world, "team") == [0, 0, 0]
 
 
-def test_a_long_log_says_that_only_its_end_was_kept(world):
+def test_a_long_log_is_whole(world):
     [alloc] = world.finish(batch("long", "seq 5000"))
     world.collect("long")
-    assert world.log(alloc) == b"[orch: earlier output was not kept]\n" + LONG[-4096:]
+    assert world.log(alloc) == LONG
     assert world.log(alloc, origin="end", offset=5) == b"5000\n"
     assert world.log(alloc, "stderr") == b""
 
@@ -114,7 +114,7 @@ def test_many_tasks_share_their_pieces(world):
     assert not any(piece.is_partial for piece in world.row("many").logs)
 
 
-def test_history_makes_way_for_run_data(world):
+def test_history_without_a_date_makes_way_for_run_data(world):
     world.client.put("/v1/namespace/small", {"Name": "small", "Policy": {"MaxStoredBytes": 20_000}})
     [alloc] = world.finish(batch("old", "head -c 4000 /dev/urandom", Namespace="small"))
     world.collect("old", "small")
@@ -163,7 +163,7 @@ def test_a_node_is_released_only_after_its_logs_are_stored(tmp_path, monkeypatch
 def test_the_archive_keeps_everything_and_recovers_from_a_failure(tmp_path):
     archive = tmp_path / "archive"
     archive.write_text("not a directory")
-    options = {"archive.url": str(archive), "history.log_kb": "4", "history.max_mb": "1"}
+    options = {"archive.url": str(archive), "history.max_mb": "1"}
     with world_of(tmp_path, options) as world:
         [alloc] = world.finish(batch("big", "seq 5000; head -c 2000000 /dev/urandom > local/model", task=OUTPUT))
         wait_until(lambda: (row := world.row("big")) and row.record and saved_allocs(row))

@@ -17,8 +17,11 @@ pytestmark = pytest.mark.extended
 NOISE = "head -c 400000 /dev/urandom"
 
 
-def test_the_budget_takes_outputs_first_and_then_the_oldest_jobs(tmp_path):
-    with world_of(tmp_path, {"history.max_mb": "1", "history.log_kb": "512", "history.max_jobs": "3"}) as world:
+def test_the_budget_takes_outputs_first_and_then_the_oldest_jobs(tmp_path, monkeypatch):
+    monkeypatch.setattr("orch.server.history.keeper.TAIL_BYTES", 512 << 10)
+    with world_of(
+        tmp_path, {"history.max_mb": "1", "history.max_jobs": "3", "history.output_retention": "1ms"}
+    ) as world:
         first = collected(world, "first", f"{NOISE}; {MODEL}", task=OUTPUT)
         trim(world)
         assert len(world.log(first)) == 400_000
@@ -41,7 +44,7 @@ def test_the_budget_takes_outputs_first_and_then_the_oldest_jobs(tmp_path):
 
 def test_the_archive_keeps_a_job_for_its_retention(tmp_path):
     archive = tmp_path / "archive"
-    options = {"archive.url": str(archive), "archive.retention": "48h", "history.log_kb": "4"}
+    options = {"archive.url": str(archive), "archive.retention": "48h"}
     with world_of(tmp_path, options) as world:
         alloc = collected(world, "old", "seq 5000; echo weights > local/model", task=OUTPUT)
         wait_until(lambda: is_archived(world, "old"))
@@ -60,17 +63,17 @@ def test_the_archive_keeps_a_job_for_its_retention(tmp_path):
 
 def test_a_failing_archive_loses_nothing_and_the_servers_copy_stays_readable(tmp_path):
     archive = tmp_path / "archive"
-    with world_of(tmp_path, {"archive.url": str(archive), "history.max_mb": "1", "history.log_kb": "4"}) as world:
-        early = collected(world, "early", "seq 5000; echo weights > local/model", task=OUTPUT)
-        wait_until(lambda: is_archived(world, "early"))
+    with world_of(tmp_path, {"archive.url": str(archive), "history.max_mb": "1"}) as world:
+        early = collected(world, "early", f"seq 5000; {MODEL}", task=OUTPUT)
+        wait_until(lambda: is_archived(world, "early") and not world.row("early").output_bytes)
         with outage(archive):
             late = collected(world, "long", "seq 5000")
             collected(world, "late", MODEL, task=OUTPUT)
             trim(world)
             maintain(world, later=7200)
             assert world.client.get("/v1/outcome/job/late").data["Status"] == "complete"
-            assert all(world.generations(name) for name in ("early", "late"))
-            assert world.log(late) == LONG, "the node has the only whole copy"
+            assert world.generations("late")
+            assert world.log(late) == LONG
             marker, _, rest = world.log(early).partition(b"\n")
             assert (marker, rest) == (
                 b"[orch: earlier output is in the archive, which cannot be read now]",

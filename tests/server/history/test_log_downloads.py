@@ -31,23 +31,19 @@ def check_reads(world, alloc):
     assert received[-1]["Offset"] == len(LOG)
 
 
-def test_a_log_is_read_from_its_node_and_from_the_archive_on_threads(tmp_path, monkeypatch):
+def test_a_log_is_read_from_the_store_and_from_the_archive_on_threads(tmp_path, monkeypatch):
     archive = tmp_path / "archive"
     archive.write_text("not a directory")
-    with world_of(tmp_path, {"archive.url": str(archive), "history.log_kb": "4"}) as world:
+    with world_of(tmp_path, {"archive.url": str(archive), "history.max_mb": "1"}) as world:
         [alloc] = world.finish(batch("long", "seq 300000"))
         wait_until(lambda: (row := world.row("long")) and row.record and saved_allocs(row))
         world.collect("long")
         store = world.parts.server.run_data
         counter = LoopBytes(world.cluster.loop, monkeypatch)
 
-        with monkeypatch.context() as patch:
-            patch.setattr(store.copies.disk, "room", lambda: 0)
-            assert world.log(alloc) == LOG, "with a full store, the log travels in messages"
-
         check_reads(world, alloc)
         archive.unlink()
-        wait_until(lambda: all(piece.is_archived for piece in world.row("long").pieces))
+        wait_until(lambda: not world.row("long").output_bytes)
         check_reads(world, alloc)
         assert counter.beyond_streaming() < len(LOG) // 10, counter.on_loop
         assert store.fallback.recent_bytes() == 0

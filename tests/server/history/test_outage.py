@@ -2,14 +2,12 @@
 
 import pytest
 
-import orch
 from orch.core.state.workloads.job_history import histories, saved_allocs
 from orch.model.values import DAY
 from orch.node.fs import spool
 from orch.node.watchers.disk import gc
-from orch.sdk.jobs.stored_files import Wanted, take
 from tests.server.history.archive_state import MODEL, attention, collected, files, health, is_archived, outage, trim
-from tests.support.history import LONG, OUTPUT, batch, cli, maintain, world_of
+from tests.support.history import LONG, OUTPUT, batch, cli, keep_only_tails, maintain, world_of
 from tests.support.wait import wait_until
 
 
@@ -23,7 +21,7 @@ def test_what_the_archive_lacks_outlasts_the_limits_of_history(tmp_path, monkeyp
     if limit == "disk":
         monkeypatch.setattr("orch.server.run_data.upkeep.LOW_BYTES", 1 << 60)
     archive = tmp_path / "archive"
-    options = {"archive.url": str(archive), "history.log_kb": "4", "history.max_mb": "1", "history.max_jobs": "1"}
+    options = {"archive.url": str(archive), "history.max_mb": "1", "history.max_jobs": "1"}
     with world_of(tmp_path, options, node={"gc_max_allocs": "0"}, servers=3) as world:
         with outage(archive):
             allocs = {name: collected(world, name, f"seq 5000; {MODEL}", task=OUTPUT) for name in ("one", "two")}
@@ -32,7 +30,6 @@ def test_what_the_archive_lacks_outlasts_the_limits_of_history(tmp_path, monkeyp
             trim(world, later=10 * DAY)
             maintain(world, later=7200)
             assert not world.parts.nodes["n1"].client.runners()
-            assert not world.do(world.parts.nodes["n1"]._spool.may_park())
             for name, alloc in allocs.items():
                 assert world.log(alloc) == LONG
                 assert world.log(alloc, offset=len(LONG) - 5) == b"5000\n"
@@ -70,8 +67,9 @@ def test_a_new_job_with_the_same_id_does_not_cost_the_waiting_outputs(tmp_path):
 
 @pytest.mark.extended
 def test_a_full_disk_costs_the_oldest_logs_and_says_so(tmp_path, monkeypatch):
+    keep_only_tails(monkeypatch)
     archive = tmp_path / "archive"
-    with world_of(tmp_path, {"archive.url": str(archive), "history.log_kb": "4", "acl_enabled": "1"}) as world:
+    with world_of(tmp_path, {"archive.url": str(archive), "acl_enabled": "1"}) as world:
         with outage(archive):
             old, new = (collected(world, name, "seq 5000") for name in ("old", "new"))
             wait_until(lambda: len(spooled(world)) == 2)
@@ -92,38 +90,10 @@ def test_a_full_disk_costs_the_oldest_logs_and_says_so(tmp_path, monkeypatch):
 
 
 @pytest.mark.extended
-def test_a_limit_on_what_waits_costs_only_checkpoints_and_says_so(tmp_path):
+def test_a_purge_empties_the_spool(tmp_path, monkeypatch):
+    keep_only_tails(monkeypatch)
     archive = tmp_path / "archive"
-    with world_of(tmp_path, {"archive.url": str(archive), "archive.max_pending_mb": "1"}) as world, outage(archive):
-        task = {"Orch": {**OUTPUT["Orch"], "Checkpoint": "local/saves"}}
-        world.finish(batch("spot", f"{MODEL}; head -c 2000000 /dev/urandom > local/saves/step", task=task))
-        wait_until(lambda: (row := world.row("spot")) and row.record and saved_allocs(row))
-        world.collect("spot")
-        [loss] = wait_until(lambda: health(world)["Losses"])
-        assert "archive.max_pending_mb" in loss["Reason"]
-        wait_until(lambda: world.row("spot").is_checkpoint_evicted)
-        assert world.row("spot").output_bytes > 1 << 20
-        assert world.client.get("/v1/outcome/job/spot").data["Status"] == "complete"
-
-
-def test_a_runs_new_files_are_evicted_before_its_outputs(tmp_path):
-    archive = tmp_path / "archive"
-    (tmp_path / "project").mkdir()
-    with world_of(tmp_path, {"archive.url": str(archive), "archive.max_pending_mb": "1"}) as world, outage(archive):
-        script = "echo 1 >score; head -c 2000000 /dev/urandom >forgotten"
-        settings = {"working_dir": tmp_path / "project", "cluster": orch.Cluster(world.client), "memory": 128}
-        job = orch.run_command("sh", "-c", script, outputs=["score"], **settings).wait("complete")
-        assert list(take(world.client, ("default", job.id), Wanted("new files"), None).tree.files()) == ["forgotten"]
-        wait_until(lambda: (row := world.row(job.id)) and row.record and saved_allocs(row))
-        world.collect(job.id)
-        wait_until(lambda: (row := world.row(job.id)).is_checkpoint_evicted and not row.checkpoint_bytes)
-        assert list(take(world.client, ("default", job.id), Wanted(paths=["."]), None).tree.files()) == ["score"]
-
-
-@pytest.mark.extended
-def test_a_purge_empties_the_spool(tmp_path):
-    archive = tmp_path / "archive"
-    with world_of(tmp_path, {"archive.url": str(archive), "history.log_kb": "4"}) as world, outage(archive):
+    with world_of(tmp_path, {"archive.url": str(archive)}) as world, outage(archive):
         collected(world, "private", f"seq 5000; {MODEL}", task=OUTPUT)
         wait_until(lambda: spooled(world))
         world.client.delete("/v1/job/private", purge=True)

@@ -44,12 +44,12 @@ def test_a_result_shows_its_expiry_and_one_command_keeps_it(world):
     expiry = world.client.get("/v1/history/expiry", job="model").data
     assert expiry["Time"] == world.row("model").updated_at + 7 * DAY
     assert "`orch job keep model`" in cli(world, "job", "status", "model")
-    cli(world, "job", "keep", "model")
+    assert cli(world, "job", "keep", "model").endswith("is kept until it is purged, with its files, logs\n")
     world.do(world.parts.server.replica.propose(HistoryUpdate(evicted_outputs=(world.row("model").key,))))
     limit(world, 1_000_000)
     trim(world, 100 * DAY)
     assert world.generations("model")
-    with pytest.raises(BadRequest, match="kept results"):
+    with pytest.raises(BadRequest, match="max_stored_bytes"):
         world.client.put("/v1/blob/part-0", bytes(2000), job="next")
     limit(world, 0)
     cli(world, "job", "keep", "-undo", "model")
@@ -114,9 +114,8 @@ def test_the_owner_is_told_a_day_before_even_if_the_result_is_overdue(world, rec
     assert message["type"] == "job.expiring" and "`orch job keep model`" in message["data"]["message"]
 
 
-def test_a_cache_makes_way_for_a_result_and_a_result_for_run_data(world, receiver):  # noqa: F811
-    world.client.put("/v1/webhook/team", {"URL": receiver.url})
-    collect(world, "model", Orch={"Notify": ["team:failed"]})
+def test_a_cache_makes_way_for_a_result(world):
+    collect(world, "model")
     limit(world, 3_000_000)
 
     def with_cache(state):
@@ -125,15 +124,39 @@ def test_a_cache_makes_way_for_a_result_and_a_result_for_run_data(world, receive
             name="hub", namespace="default", namespace_index=index, size=2 * MIB, is_used=True, has_grown=True
         )
         policy = world.parts.server.history.policy
-        update = history.trim(state, policy, {}, now=time.time_ns(), cached={"default": cache.size})
+        update = history.trim(state, policy, now=time.time_ns(), cached={"default": cache.size})
         return update, Caches().report(state, "n1", (cache,), {}, now=0)
 
     update, orders = world.cluster.read(with_cache)
     assert (update, orders.retire, orders.fail) == (HistoryUpdate(), ("hub",), ())
-    world.client.put("/v1/blob/part-0", bytes(2 * MIB), job="next")
-    (loss,) = wait_until(lambda: world.client.get("/v1/history/health").data["Losses"])
-    assert (loss["JobID"], loss["Reason"]) == ("model", history.QUOTA)
-    assert wait_until(lambda: receiver.accepted)[0]["type"] == "job.evicted"
+
+
+def test_at_the_limit_the_new_write_fails_and_names_what_to_delete(tmp_path):
+    with world_of(tmp_path, {"acl_enabled": "1"}) as world:
+        collect(world, "model")
+        limit(world, 3_000_000)
+
+        def write(client):
+            client.put("/v1/blob/part-0", bytes(2 * MIB), job="next")
+
+        with pytest.raises(BadRequest, match=r"The largest: `orch job stop -purge model` \(150\d{4} bytes\)"):
+            write(world.client)
+        with pytest.raises(BadRequest, match=r"have the limit raised$"):
+            write(world.client_with("blind", 'namespace "default" { capabilities = ["submit-job"] }'))
+        trim(world, 6 * DAY)
+        assert world.generations("model")
+        world.client.delete("/v1/job/model", purge=True)
+        write(world.client)
+
+
+def test_a_result_past_its_date_makes_way_for_a_write_at_once(tmp_path, monkeypatch):
+    monkeypatch.setattr("orch.server.history.keeper.RUNNING_SECONDS", 600.0)
+    with world_of(tmp_path, {"history.output_retention": "1ms"}) as world:
+        collect(world, "model")
+        limit(world, 3_000_000)
+        assert world.row("model").has_result
+        world.client.put("/v1/blob/part-0", bytes(2 * MIB), job="next")
+        assert world.row("model").eviction.reason == history.QUOTA
 
 
 def test_with_a_bucket_only_a_limit_that_is_set_evicts_results(monkeypatch):

@@ -3,8 +3,8 @@
 import pytest
 
 from orch.common.run_data.transfer import read_generation
+from orch.core.run_data import log_segments
 from orch.model.errors import DataLost, DiskFull, NotFound
-from orch.model.jobs.job_history import CUT
 from orch.node.rpc import tails
 from orch.sdk.client.run_data import open_remote, resume
 from tests.server.history.archive_state import collected, files, health, is_archived, outage
@@ -30,7 +30,7 @@ def check_resume(world, source):
 
 
 def test_an_evicted_checkpoint_leaves_the_outputs_and_no_run_resumes_from_nothing(tmp_path):
-    with world_of(tmp_path, {"history.max_mb": "1"}) as world:
+    with world_of(tmp_path, {"history.max_mb": "1", "history.output_retention": "1ms"}) as world:
         world.finish(batch("train", TRAIN, task=TASK))
         cli(world, "operator", "backup", "save", str(tmp_path / "backup"))
         world.collect("train")
@@ -75,10 +75,10 @@ def test_a_checkpoint_outlives_its_job_although_history_cannot_be_written(tmp_pa
 
 @pytest.mark.slow
 def test_bad_logs_cost_only_themselves(tmp_path, monkeypatch):
-    monkeypatch.setattr(tails, "SPARSE_BYTES", 1 << 20)
+    monkeypatch.setattr(log_segments, "MAX_LOG_BYTES", 20 << 20)
     scripts = {
         "link": f"ln -sf /dev/null {LOG}.0; echo kept >&2",
-        "sparse": f"dd if=/dev/null of={LOG}.1 bs=1048576 seek=100000; echo end >> {LOG}.1",
+        "sparse": f"echo start > {LOG}.0; dd if=/dev/null of={LOG}.1 bs=1048576 seek=100000; echo end >> {LOG}.1",
         "plain": "echo kept",
     }
     with world_of(tmp_path, {"archive.url": str(tmp_path / "archive")}, is_started=False) as world:
@@ -90,19 +90,19 @@ def test_bad_logs_cost_only_themselves(tmp_path, monkeypatch):
         assert world.log(allocs["plain"]) == world.log(allocs["link"], "stderr") == b"kept\n"
         assert world.log(allocs["link"]) == tails.UNREADABLE
         sparse = world.log(allocs["sparse"])
-        assert sparse.startswith(CUT) and sparse.endswith(b"end\n")
+        assert log_segments.GAP in sparse and sparse.endswith(b"end\n")
         assert 1 << 20 < len(sparse) < 64 << 20
 
 
 def test_lost_pieces_are_reported_and_do_not_stop_the_archive(tmp_path):
     archive = tmp_path / "archive"
     with world_of(tmp_path, {"archive.url": str(archive)}) as world:
-        early = collected(world, "early", "seq 5000")
+        early = collected(world, "early", "seq 500")
         wait_until(lambda: is_archived(world, "early"))
         with outage(archive):
             lost = collected(world, "lost", f"seq 5000; {TRAIN}", task=TASK)
             lose_copies(world)
-            late = collected(world, "late", "seq 5000")
+            late = collected(world, "late", "seq 500")
         wait_until(lambda: not health(world)["PendingJobs"] and not health(world)["FailingSince"])
         assert [loss["JobID"] for loss in health(world)["Losses"]] == ["lost"]
         assert world.log(early) == world.log(late) != b""

@@ -46,7 +46,10 @@ KEPT_GENERATIONS: Final = 2
 """Of those that still lack a rank."""
 BYTES_PER_RECORD: Final = 64
 """A namespace's limit allows one record for so many bytes, because empty and equal records take the servers' memory."""
-_ADVICE: Final = "purge finished jobs with `orch job stop -purge`, or have the limit raised"
+ADVICE: Final = (
+    "delete finished jobs with `orch job stop -purge JOB` or data with `orch data delete NAME@VERSION`, "
+    "or have the limit raised"
+)
 
 
 def reserve_chunks(command: ChunksReserve, view: Snapshot, *, into: Tables) -> None:
@@ -74,30 +77,36 @@ def reserve_chunks(command: ChunksReserve, view: Snapshot, *, into: Tables) -> N
 def commit_records(command: DataCommit, view: Snapshot, *, into: Tables) -> None:
     """Add the records of one job. At the namespace's limit, earlier generations make way."""
     namespace = command.records[0].namespace
-    before = _usage(namespace, into).live
+    counted = view.rule(counted_bytes)
+    before = counted(_usage(namespace, into))
     added = [record for given in command.records if (record := _admit(given, command, view, into=into)) is not None]
     parts = [(record.owner, record.part) for record in added if record.kind == "generation" and record.part]
     most_records = command.limit // BYTES_PER_RECORD + 1
     if command.limit and len(added) > len(parts) and into.live_records.count(namespace) > most_records:
         raise BadRequest(
             f"namespace {namespace!r} may store {most_records} uploads, results and other blobs under its "
-            f"max_stored_bytes of {command.limit}; {_ADVICE}"
+            f"max_stored_bytes of {command.limit}; {ADVICE}"
         )
     for room in reversed(Room):
         for owner, part in parts:
             _prune(owner, part, room, view, into=into)
-        after = _usage(namespace, into).live
+        after = counted(_usage(namespace, into))
         if not command.limit or after <= before or after + command.cached <= command.limit:
             return
     raise over_limit(namespace, before, after - before, command.limit, command.cached)
 
 
+def counted_bytes(usage: DataUsage) -> int:
+    """What counts against `max_stored_bytes`. History does, because it does not make way before its date."""
+    return usage.total
+
+
 def over_limit(namespace: str, used: int, more: int, limit: int, cached: int) -> BadRequest:
     """The rejection at a namespace's `max_stored_bytes`."""
-    caches = f" and {cached} bytes of caches that running tasks use or of kept results" if cached else ""
+    caches = f" and {cached} bytes of caches that running tasks use" if cached else ""
     return BadRequest(
         f"namespace {namespace!r} stores {used} bytes of run data{caches}, and {more} more would exceed its "
-        f"max_stored_bytes of {limit}; {_ADVICE}"
+        f"max_stored_bytes of {limit}; {ADVICE}"
     )
 
 
@@ -245,6 +254,7 @@ def _end_job(job: Job, view: Snapshot, *, is_purged: bool, into: Tables) -> None
     row = into.job_history.rows.get(owner)
     is_kept = not is_purged and row is not None and row.output_bytes > 0
     newest = {record.key for record in stored.lasting_records(view, owner)}
+    newest.update(record.key for record in stored.lasting_blobs(view, owner))
     if is_array(job):
         newest.update(record.key for record in view.data_records(owner) if holds_items(record.name))
     may_return = overflow_of(view, owner[0], owner[1]) is not None  # this region accepted an offer, and revoked it

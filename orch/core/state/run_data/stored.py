@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from orch.core.state.snapshot import Snapshot
 from orch.model.errors import NotFound
 from orch.model.jobs.job import DEAD, Job
+from orch.model.jobs.job_history import OUTCOMES_PREFIX, SEGMENT_PREFIX
 from orch.model.run_data.generations import Room, by_preference, by_slot, kept, lasting
 from orch.model.run_data.names import argument_part, release_of
 from orch.model.run_data.segments import LAYOUTS, SEGMENTS, Segment
@@ -32,6 +33,7 @@ from orch.model.run_data.stored import (
     upload_name,
 )
 from orch.model.runs.arrays import holds_items
+from orch.model.runs.calls import VALUES_PREFIX
 from orch.model.runs.kinds import is_array
 
 _REMAINS: Final[Mapping[str, Any]] = {
@@ -206,6 +208,17 @@ def item_records(state: Snapshot, owner: Owner) -> list[DataRecord]:
     return [
         record for record in state.data_records(owner) if holds_items(record.name) and (is_live or record.is_history)
     ]
+
+
+def outcome_records(state: Snapshot, owner: Owner) -> list[DataRecord]:
+    """The pages in which history has stored the outcomes of a finished function run."""
+    return [record for record in state.data_records(owner) if record.name.startswith(OUTCOMES_PREFIX)]
+
+
+def lasting_blobs(state: Snapshot, owner: Owner) -> list[DataRecord]:
+    """What history keeps of a job besides its generations and an array's items: long logs, and the results of calls."""
+    prefixes = (SEGMENT_PREFIX, OUTCOMES_PREFIX, VALUES_PREFIX) if outcome_records(state, owner) else (SEGMENT_PREFIX,)
+    return [record for record in state.data_records(owner) if record.name.startswith(prefixes)]
 
 
 def size_of(state: Snapshot, job_records: Iterable[DataRecord]) -> int:

@@ -8,9 +8,9 @@ from typing import Final, final
 
 from msgspec.structs import replace
 
-from orch.core.state.notifications import notify_of_eviction, notify_of_expiry
+from orch.core.state.notifications import notify_of_expiry
 from orch.core.state.rows.tables import Tables
-from orch.core.state.run_data.stored import command_of
+from orch.core.state.run_data.stored import command_of, outcome_records
 from orch.core.state.snapshot import Snapshot
 from orch.model.allocs.alloc import Allocation
 from orch.model.command import HistoryUpdate, JobDeregister, NamespaceDelete, ResultKeep
@@ -24,7 +24,9 @@ from orch.model.jobs.job_history import (
     HOLD,
     LOSS_SHOWN,
     OUTPUT_PREFIX,
+    SEGMENT_PREFIX,
     SHORT_ID,
+    WHOLE_RESULTS_LEVEL,
     FinalRecord,
     HistoryKey,
     HistoryLoss,
@@ -35,7 +37,7 @@ from orch.model.jobs.job_history import (
 from orch.model.nodes.node import AGENT_ATTRIBUTE, DOWN
 from orch.model.run_data.data_refs import stored_paths, tasks_of
 from orch.model.run_data.stored import USAGE
-from orch.model.runs.kinds import array_outputs
+from orch.model.runs.kinds import array_outputs, has_calls, has_result, is_array
 from orch.model.util.sized_cache import SizedCache
 
 MAX_EVALS: Final = 20
@@ -107,9 +109,12 @@ def _tell_owners(command: HistoryUpdate, view: Snapshot, *, into: Tables) -> Non
             notify_of_expiry(row, time, command.time, view, into=into)
     for key, eviction in command.reasons:
         if (row := into.job_history.rows.get(key)) is not None:
-            into.job_history.put(replace(row, eviction=eviction))
-            if not row.expires_at or eviction.time < row.expires_at:
-                notify_of_eviction(row, eviction, view, into=into)
+            view.rule(record_eviction)(row, eviction, view, into=into)
+
+
+def record_eviction(row: JobHistory, eviction: HistoryLoss, view: Snapshot, *, into: Tables) -> None:
+    """Note why the job's result is gone."""
+    into.job_history.put(replace(row, eviction=eviction))
 
 
 def keep_result(command: ResultKeep, view: Snapshot, *, into: Tables) -> None:
@@ -218,13 +223,49 @@ def has_generations(job: Job) -> bool:
 
 
 def has_unrecorded_result(state: Snapshot, job: Job) -> bool:
-    """Whether collecting the job now would delete its outputs, because history has not yet followed the job's end."""
-    if not (has_history(job) and (has_generations(job) or array_outputs(job))):
+    """Whether collecting the job now would delete a part of its result that history has yet to store."""
+    if not (has_history(job) and state.table_index(HISTORY)):
         return False
     key = job.namespace, job.id, job.create_index
     row = histories(state).get(key)
-    is_recorded = row is not None and bool(row.output_bytes or row.record or row.is_purged)
-    return not is_recorded and bool(state.table_index(HISTORY) and state.data_records(key))
+    if row is not None and row.is_purged:
+        return False
+    if awaits_logs(state, job):
+        return row is None or not is_recorded(state, job, row) or _lacks_logs(state, job, row)
+    has_outputs = (has_generations(job) or array_outputs(job)) and state.data_records(key)
+    return bool(has_outputs) and not (row is not None and (row.output_bytes or row.record))
+
+
+def awaits_logs(state: Snapshot, job: Job) -> bool:
+    """Whether the job's garbage collection waits for its logs: it is a run, or has a long log."""
+    return has_result(job) or bool(_last_segment(state, job))
+
+
+def is_recorded(state: Snapshot, job: Job, row: JobHistory) -> bool:
+    """Whether the row has a finished job's last state, and the outcomes of its calls unless those are lost."""
+    if row.record_index < last_change(state, job):
+        return False
+    return not stores_outcomes(state, job) or row.loss is not None or bool(outcome_records(state, row.key))
+
+
+def stores_outcomes(state: Snapshot, job: Job) -> bool:
+    """Whether history keeps the job's outcomes in pages. An array keeps its call log, which has the items' files."""
+    return has_calls(job) and not is_array(job) and state.level >= WHOLE_RESULTS_LEVEL
+
+
+def _lacks_logs(state: Snapshot, job: Job, row: JobHistory) -> bool:
+    """A row with a loss may lack logs for good."""
+    if row.loss is not None:
+        return False
+    saved = saved_allocs(row)
+    allocs = state.allocs_by_job(job.namespace, job.id, False)
+    return any(alloc.id[:SHORT_ID] not in saved and has_logs(state, alloc) for alloc in allocs)
+
+
+def _last_segment(state: Snapshot, job: Job) -> int:
+    """The index at which the newest segment of the job's logs was stored; 0 without one."""
+    records = state.data_records((job.namespace, job.id, job.create_index))
+    return max((record.index for record in records if record.name.startswith(SEGMENT_PREFIX)), default=0)
 
 
 def has_logs(state: Snapshot, alloc: Allocation) -> bool:
@@ -261,18 +302,19 @@ def history_of_job(state: Snapshot, namespace: str, job_id: str) -> JobHistory |
 
 def result_bytes(state: Snapshot, namespace: str) -> int:
     """About what the results of a namespace's collected jobs add to its other run data."""
-    return min(state.output_bytes(namespace), _history_bytes(state, namespace))
+    return min(state.output_bytes(namespace), history_bytes(state, namespace))
 
 
 def kept_bytes(state: Snapshot, namespace: str) -> int:
-    """The part of `result_bytes` that makes way for nothing."""
+    """The part of `result_bytes` that belongs to kept jobs."""
     rows = state.kept_histories(namespace)
     return min(
-        sum(row.output_bytes for row in rows if not is_in_state(state, row.key)), _history_bytes(state, namespace)
+        sum(row.output_bytes for row in rows if not is_in_state(state, row.key)), history_bytes(state, namespace)
     )
 
 
-def _history_bytes(state: Snapshot, namespace: str) -> int:
+def history_bytes(state: Snapshot, namespace: str) -> int:
+    """What history adds to a namespace's other run data."""
     usage = state.rows(USAGE).get(namespace)
     return 0 if usage is None else int(usage.total - usage.live)
 
@@ -371,8 +413,9 @@ def recent_losses(state: Snapshot, now: int) -> list[tuple[JobHistory, HistoryLo
 
 
 def last_change(state: Snapshot, job: Job) -> int:
-    """Grows when the job or an allocation changes, but not when allocations are garbage-collected."""
-    return max((job.modify_index, *(one.modify_index for one in state.allocs_by_job(job.namespace, job.id, False))))
+    """Grows when the job, an allocation or a long log changes, but not when allocations are garbage-collected."""
+    allocs = state.allocs_by_job(job.namespace, job.id, False)
+    return max((job.modify_index, _last_segment(state, job), *(alloc.modify_index for alloc in allocs)))
 
 
 def final_record(state: Snapshot, job: Job) -> FinalRecord:

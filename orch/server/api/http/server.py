@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from collections.abc import Callable, Coroutine, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Coroutine, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from html import escape
@@ -21,6 +21,7 @@ from orch.common.rpc.tunnels import CLIENTS, TASKS
 from orch.common.stalls import metered, watch_lag
 from orch.common.tasks import end_tasks
 from orch.core.operations.weight import is_heavy
+from orch.core.state.run_data.largest import LARGEST, without_note
 from orch.model.errors import Forbidden, NoLeader, OrchError, Overloaded
 from orch.model.options.server import MAX_MAP_ENTRIES
 from orch.model.tenants.shares import Owner
@@ -368,12 +369,27 @@ async def _serve(
         route = await with_history(server, authorizer, plain, route, query)
         return await serve_read(server, queries, route, request, query)
     if route.kind == "call":
-        reply = await route.handler(server, query)
+        with _hiding_unlisted(query):
+            reply = await route.handler(server, query)
         if entry is not None:
             entry.note_response(reply.body if isinstance(reply, ApiResponse) else reply)
         return call_response(request, reply)
-    result: web.StreamResponse = await route.handler(server, query, request)
+    with _hiding_unlisted(query):
+        result: web.StreamResponse = await route.handler(server, query, request)
     return result
+
+
+@contextmanager
+def _hiding_unlisted(query: Query) -> Iterator[None]:
+    """A write that is rejected at a limit names jobs and data versions only to a caller who may list them."""
+    try:
+        yield
+    except OrchError as error:
+        if LARGEST in str(error):
+            acl = query.principal.acl
+            if not (acl.allows(query.namespace, "list-jobs") and acl.allows(query.namespace, "read-job")):
+                error.args = (without_note(str(error)),)
+        raise
 
 
 def _method(request: web.Request, place: Place[Route]) -> str:

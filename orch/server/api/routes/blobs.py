@@ -15,10 +15,12 @@ from orch.core.run_data import protocol
 from orch.core.run_data.blobs import Writer, check_name, writer_of
 from orch.core.run_data.chunks import CHUNK_BYTES
 from orch.core.state.run_data import stored
+from orch.core.state.workloads.job_history import collected_job
 from orch.formats.run_data.archive_names import ARCHIVE_PREFIXES
 from orch.model.errors import BadRequest, NotFound
 from orch.model.run_data.owners import JobOwner, UploadOwner, owner_in
 from orch.model.run_data.stored import JobKey, Owner
+from orch.model.runs.arrays import holds_items
 from orch.model.runs.calls import INLINE_ARGUMENT_BYTES, LOG_PREFIX, MAX_BATCH, Exchange, Submission
 from orch.model.values import SECOND
 from orch.model.work import WorkClass
@@ -65,6 +67,12 @@ async def existing_job(server: Server, query: Query) -> Owner:
     return stored.owner_of(server.state(), job)
 
 
+async def blob_owner(server: Server, query: Query, name: str) -> Owner:
+    """As `existing_job`, but history has the results of a garbage-collected run. Raises: NotFound."""
+    row = collected_job(server.state(), *job_of(query)) if holds_items(name) else None
+    return await existing_job(server, query) if row is None else row.key
+
+
 async def _demand_submitter(server: Server, query: Query) -> None:
     """Another member's input or call would act with the submitter's uid and secrets. Raises: NotFound, Forbidden."""
     await existing_job(server, query)
@@ -99,7 +107,7 @@ async def get_blob(server: Server, query: Query, request: web.Request) -> web.St
         return await _value(server, query, request, span)
     check_name(query.path["name"])
     store = server.run_data
-    record = store.record(await existing_job(server, query), query.path["name"])
+    record = store.record(await blob_owner(server, query, query.path["name"]), query.path["name"])
     if record is None:
         raise NotFound("blob not found")
     query.demand(not record.is_upload or may_read_upload(query))
@@ -114,7 +122,7 @@ async def _value(server: Server, query: Query, request: web.Request, span: re.Ma
     name = span[1]
     start = int(span[2])
     end = int(span[3])
-    record = server.run_data.record(await existing_job(server, query), name)
+    record = server.run_data.record(await blob_owner(server, query, name), name)
     if record is None:
         raise NotFound("blob not found")
     if not start < end <= record.content.size <= 2 * CHUNK_BYTES:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import AsyncGenerator, Iterator, Mapping
-from contextlib import AsyncExitStack, aclosing, suppress
+from contextlib import aclosing, suppress
 from typing import Any, Final
 
 import msgspec
@@ -12,7 +12,6 @@ from aiohttp import web
 
 from orch.common.protocols.to_node import LogsRequest
 from orch.core.operations.results import KeepResult
-from orch.core.run_data.chunks import SMALL_BYTES
 from orch.core.state.rows.prefixes import ID_LENGTH
 from orch.core.state.workloads.job_history import (
     collected_job,
@@ -24,7 +23,7 @@ from orch.core.state.workloads.job_history import (
     recent_losses,
 )
 from orch.core.watchers.history import expiring
-from orch.core.watchers.results import expiry_of
+from orch.core.watchers.results import expiry_in
 from orch.model.errors import BadRequest, DataLost, NotFound, SystemFailure
 from orch.model.jobs.job_history import CUT, HistoryPiece, JobHistory, LogTail, ResultExpiry
 from orch.model.record import Record
@@ -39,6 +38,7 @@ from orch.server.api.http.permissions import DELETE_BLOBS, MANAGEMENT, READ_HIST
 from orch.server.api.http.query import Query
 from orch.server.api.http.routes import ask, call
 from orch.server.history.archived import ArchivedJob
+from orch.server.history.long_logs import open_long_log
 from orch.server.history.pieces import EVICTED
 from orch.server.history.uploads import archive_failure
 from orch.server.server import Server
@@ -85,13 +85,17 @@ async def collected_jobs(server: Server, query: Query) -> Any:
 
 @call("/v1/history/expiry", methods=("GET",), needs=READ_JOB, gives=ResultExpiry, params={"job": str})
 async def result_expiry(server: Server, query: Query) -> Any:
-    """When the outputs and the checkpoint of the `job` may be evicted, or why they were. Empty if the job has none."""
-    state = server.state()
+    """Until when the history of the `job` stays, and which of its parts are stored or gone."""
     job_id = query.text("job")
-    row = history_of_job(state, query.namespace, job_id)
-    if row is None and state.job(query.namespace, job_id) is None:
-        raise NotFound("job not found")
-    return msgspec.to_builtins(expiry_of(row, server.history.policy))
+    job = server.state().job(query.namespace, job_id)
+    row = history_of_job(server.state(), query.namespace, job_id)
+    if job is None:
+        if row is None:
+            raise NotFound("job not found")
+        with suppress(SystemFailure):  # without the record, only the job's kind is unknown
+            past = await last_state(server, row)
+            job = None if past is None else past.snapshot().job(query.namespace, job_id)
+    return msgspec.to_builtins(expiry_in(server.state(), job, row, server.history.policy, server.clock.now()))
 
 
 @call("/v1/history/keep", methods=("PUT",), needs=DELETE_BLOBS, params={"job": str})
@@ -242,35 +246,24 @@ async def _content(
     is_in_tail = 0 < _end_bytes(wanted) <= len(tail.data)
     whole = None
     marker = NOT_UPLOADED if archive and piece.awaits_archive and not piece.is_partial else CUT
-    is_on_node = tail.is_cut and not is_in_tail and marker == NOT_UPLOADED
-    is_short = 0 < _end_bytes(wanted) <= SMALL_BYTES
-    if is_on_node and not is_short:
-        with suppress(SystemFailure):  # the store is full, or the node is slow or unreachable
-            whole = await pieces.open_node_log(row, piece.node_id, tail)
-    if is_on_node and whole is None:
-        async with AsyncExitStack() as stack:
-            content, at = None, wanted["offset"] * (wanted["origin"] != "end")
-            with suppress(SystemFailure):  # the tail is what can be read now
-                origin = wanted["origin"] if wanted["offset"] else "start"
-                content = await stack.enter_async_context(
-                    pieces.whole_log(piece.node_id, tail, wanted["offset"], origin)
-                )
-            if content is not None:
-                async for streamed in content:
-                    yield at, streamed
-                    at += len(streamed)
-                return
-    if tail.is_cut and not is_in_tail and archive is not None and piece.is_archived:
-        try:
+    try:
+        if tail.files and not is_in_tail:
+            whole = await open_long_log(pieces, row, tail)
+        elif tail.is_cut and not is_in_tail and archive is not None and piece.is_archived:
             whole = await ArchivedJob(pieces, archive, row).open_log(tail)
-        except DataLost, SystemFailure:
-            marker = ARCHIVE_UNREADABLE
+    except DataLost, SystemFailure:
+        if tail.files and (row.has_result or not row.is_archived):  # the error is not the archive's
+            raise
+        marker = ARCHIVE_UNREADABLE
     if whole is not None:
         size, read = whole
-        if (at := start_in(size)) < size:
+        at = start_in(size)
+        if at < size:
             async for part in read(at):
                 yield at, part
                 at += len(part)
+        if piece.is_partial and at == size:
+            yield at, PARTIAL[tail.data.endswith(b"\n") :]
         return
     data = marker * tail.is_cut + tail.data
     if piece.is_partial and data:

@@ -33,7 +33,6 @@ from orch.model.run_data.stored import (
     release_in,
     split_digests,
 )
-from orch.model.runs.arrays import holds_items
 from orch.model.runs.summary import shortened_command
 from orch.model.work import WorkClass
 from orch.server.api.connections.connection_limits import HTTPConnection
@@ -41,7 +40,7 @@ from orch.server.api.http import permissions
 from orch.server.api.http.downloads import download_turn, send_bytes
 from orch.server.api.http.query import Query
 from orch.server.api.http.routes import call, raw
-from orch.server.api.routes.blobs import existing_job, job_of
+from orch.server.api.routes.blobs import blob_owner, job_of
 from orch.server.server import Server
 
 SPACE: Final = re.compile(r"[0-9]{1,19}-[A-Za-z0-9-]{1,128}")
@@ -131,10 +130,9 @@ async def _without_edits(server: Server, generation: Generation) -> Generation:
 
 @call("/v1/run-data/blob/{name}", methods=("GET",), needs=permissions.READ_BLOBS, work=WorkClass.WAITING)
 async def locate_blob(server: Server, query: Query) -> Any:
-    """The chunks of a blob. Of a garbage-collected array, history has the logs and outputs of the items."""
+    """The chunks of a blob. Of a garbage-collected run, history has the results of calls and the files of items."""
     check_name(name := query.path["name"])
-    row = collected_job(server.state(), *job_of(query)) if holds_items(name) else None
-    record = server.run_data.record(await existing_job(server, query) if row is None else row.key, name)
+    record = server.run_data.record(await blob_owner(server, query, name), name)
     if record is None:
         raise NotFound("blob not found")
     query.demand(not record.is_upload or permissions.may_read_upload(query))

@@ -24,7 +24,6 @@ TIME = 1_900_000_000 * 10**9
 @cases(
     "expiry, expires, evicted",
     a_server_of_an_earlier_release=(orch.NotFound("no such route"), None, None),
-    no_time_limit=({"IsStored": True}, "only at the namespace's limit, or in a full store", None),
     a_time=({"IsStored": True, "Time": TIME}, "`orch job keep -namespace NAMESPACE j` prevents that", None),
     an_eviction=({"Eviction": {"Time": TIME, "Reason": "too old"}}, None, "too old"),
 )

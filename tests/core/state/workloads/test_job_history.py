@@ -1,5 +1,7 @@
 """What the commands of job history change, whom they tell, and what the queries find."""
 
+from contextlib import nullcontext
+
 import pytest
 from msgspec.structs import replace
 
@@ -9,11 +11,12 @@ from orch.core.watchers.gc import is_old_job
 from orch.formats.state.replay import rules_at
 from orch.model.allocs.alloc import TaskState
 from orch.model.command import HistoryUpdate, ResultKeep
-from orch.model.errors import NotFound
+from orch.model.errors import BadRequest, NotFound
 from orch.model.jobs.job_history import LOSS_SHOWN, HistoryLoss, HistoryPiece, JobHistory, SpoolEntry
 from orch.model.jobs.webhook import NOTIFICATIONS, WEBHOOKS, Webhook
 from orch.model.nodes.node import AGENT_ATTRIBUTE
-from orch.model.run_data.stored import DataRecord, DataUsage
+from orch.model.run_data.stored import Content, DataCommit, DataRecord, DataUsage
+from orch.model.tenants.security import Namespace
 from orch.model.values import DAY
 from tests.support import run_blocks
 from tests.support.cases import cases
@@ -69,11 +72,27 @@ def test_an_expiry_is_stored_and_announced(namespace, scope):
     assert state.rows(WEBHOOKS)[namespace, "chat"].recent == ()
 
 
-@cases("expires_at, is_told", never_announced=(0, True), before_the_time=(11, True), at_the_announced_time=(10, False))
-def test_an_eviction_is_reported_unless_it_was_announced(expires_at, is_told):
-    state = after(store_of(replace(ROW, expires_at=expires_at), HOOK), HistoryUpdate(reasons=((ROW.key, LOSS),)))
+@cases(
+    "level, expires_at, is_told",
+    today=(7, 0, False),
+    never_announced_at_level_6=(6, 0, True),
+    before_the_time_at_level_6=(6, 11, True),
+    at_the_announced_time_at_level_6=(6, 10, False),
+)
+def test_webhooks_are_told_of_an_eviction(level, expires_at, is_told):
+    store = store_of(replace(ROW, expires_at=expires_at), HOOK, level=level)
+    state = after(store, HistoryUpdate(reasons=((ROW.key, LOSS),)))
     assert row_in(state).eviction == LOSS
     assert notices(state) == [("chat", "web", "evicted", 10)] * is_told
+
+
+@cases("level, is_counted", today=(7, True), level_6=(6, False))
+def test_history_counts_against_the_limit(level, is_counted):
+    store = store_of(Namespace(name="default", create_index=1), DataUsage(namespace="default", total=900), level=level)
+    content = Content(size=200, inline=bytes(200))
+    record = DataRecord(name="part-0", content=content, namespace="default", job_id="next", space="1-default")
+    with pytest.raises(BadRequest, match="stores 900 bytes") if is_counted else nullcontext():
+        assert after(store, DataCommit(records=(record,), limit=1000)).data_records(record.owner)
 
 
 def test_a_full_backlog_drops_its_oldest_notification(monkeypatch):

@@ -14,7 +14,7 @@ from orch.node.fs import spool
 from orch.node.watchers.disk import gc
 from tests.support.chromium import CONTROL, Browser, Page
 from tests.support.cluster import until
-from tests.support.history import World, batch, cli, world_of
+from tests.support.history import World, batch, cli, keep_only_tails, world_of
 from tests.support.secured import Secured, job_of, secured, shell_task
 from tests.support.ui_steps import JOURNEY, NO_GPUS, run, sign_in
 from tests.support.wait import wait_until
@@ -191,8 +191,9 @@ async def test_history_has_calls_owner_pipeline_and_attempts(browser: Browser, t
 async def test_overview_reports_a_failing_archive_and_lost_history(
     browser: Browser, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    keep_only_tails(monkeypatch)
     (archive := tmp_path / "archive").touch()
-    with world_of(tmp_path, {"archive.url": str(archive), "history.log_kb": "1"}) as world:
+    with world_of(tmp_path, {"archive.url": str(archive)}) as world:
         await asyncio.to_thread(world.finish, batch("night", "seq 5000"))
         await asyncio.to_thread(world.collect, "night")
         monkeypatch.setattr(spool, "GRACE", 0)

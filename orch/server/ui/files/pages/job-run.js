@@ -32,10 +32,10 @@ export function useRun(job, health) {
   return useApi(health.IsRun && !job.Orch?.Endpoint && "runs/summary", params, { every, keep: true });
 }
 
-/** When the run's outputs and checkpoint may be evicted. */
-function expiryOf(job, { Time, IsKept, IsStored } = {}) {
+/** Until when the run's files, results and logs stay. */
+function expiryOf(job, { Time, IsKept } = {}) {
   if (IsKept) return "Never (kept)";
-  if (!Time) return IsStored && "Only at the namespace's limit, or in a full store";
+  if (!Time) return null;
   const namespace = job.Namespace === "default" ? "" : `-namespace ${job.Namespace} `;
   return html`At the earliest ${ago(Time)}. To keep it: <code>orch job keep ${namespace}${shellArgument(job.ID)}</code>`;
 }
