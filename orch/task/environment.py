@@ -21,6 +21,8 @@ AUTO_SIGNAL = "auto"
 """The value of `KILL_SIGNAL` in a run that names no signal. `processes/stopping.py` then chooses the signal."""
 HAS_PACKAGES = "ORCH_PYTHON_PACKAGES"
 """The variable with which a run asks its node for an overlay of the cache."""
+HOST_PIP_CONFIG = "/etc/orch-host-pip.conf"
+"""In the image of a run with packages: the node's `/etc/pip.conf`."""
 MHZ_PER_CPU = 2000
 PORT_LABEL = "gang"
 HF_TOKEN_FILE = "huggingface/token"
@@ -48,7 +50,8 @@ def gpus() -> int:
 
 def has_packages(plan: Plan) -> bool:
     pins = plan.get("pins", {})
-    return any([plan.get("project"), plan.get("pip"), plan.get("requirements"), pins.get("inline"), "poetry" in pins])
+    is_pinned = not pins.keys().isdisjoint(["inline", "poetry", "conda"])
+    return is_pinned or any([plan.get("project"), plan.get("pip"), plan.get("requirements")])
 
 
 def resets_between_items(plan: Plan) -> bool:

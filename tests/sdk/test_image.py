@@ -7,6 +7,7 @@ import random
 import re
 import shutil
 import socket
+import stat
 import subprocess
 import sys
 import sysconfig
@@ -21,6 +22,7 @@ from uv import find_uv_bin
 import orch
 from orch.model.errors import OrchError
 from orch.model.options.drivers import BRIDGE_SUBNET
+from orch.task.environment import HOST_PIP_CONFIG
 from tests.sdk.mapped_users import check_a_mapped_run, start_lab
 from tests.support.docker import IMAGE, docker_daemon
 from tests.support.projects import cli, package, release, write
@@ -46,6 +48,11 @@ def _make_image(address, archive):
         tar.add(library, filter=lambda one: None if Path(one.name).name in unused else one)
         for path in set(map(os.path.normpath, [*programs, *re.findall(r"(/\S+) \(0x", linked)])):
             tar.add(path)
+        for path in set(re.findall(r"=> (/\S+) \(0x", linked)):  # the image has no cache of the host's linker
+            alias = tarfile.TarInfo(f"usr/lib/{Path(path).name}")
+            alias.type, alias.linkname = tarfile.SYMTYPE, os.path.normpath(path)
+            if not path.startswith(("/lib/", "/usr/lib/")):
+                tar.addfile(alias)
         link = tarfile.TarInfo("usr/local/sbin/python3")
         link.type, link.linkname = tarfile.SYMTYPE, str(python)
         tar.addfile(link)
@@ -129,10 +136,13 @@ def test_pins_in_an_image_are_honoured_or_named(running, tmp_path):
         return done.stdout, done.stderr
 
     output, errors = run("-pip=deep<2", "s.py")
-    assert output == "1.0\n" and ".python-version asks for Python 3.39" in errors, errors
-    assert "the image's" in errors and "-python" not in errors, errors
-    output, errors = run("-python=3.39", "s.py")
-    assert not output and "needs Python 3.39" in errors and "node option" not in errors, errors
+    assert not output and ".python-version needs Python 3.39" in errors and "node option" not in errors, errors
+    (tmp_path / ".python-version").unlink()
+    output, errors = run("-pip=deep<2", "s.py")
+    assert output == "1.0\n", errors
+    host = Path("/etc/pip.conf")
+    output, errors = run("-pip=deep<2", "--", "python3", "-c", f"import os; print(os.path.exists({HOST_PIP_CONFIG!r}))")
+    assert output == f"{host.is_file() and bool(host.stat().st_mode & stat.S_IROTH)}\n", errors
     write(tmp_path, {"inline.py": '# /// script\n# dependencies = ["deep<2"]\n# ///\nimport deep; print(deep.V)'})
     output, errors = run("inline.py")
     assert output == "1.0\n", errors

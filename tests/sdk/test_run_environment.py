@@ -14,7 +14,7 @@ from uv import find_uv_bin
 
 import orch
 from orch.drivers.processes.python_interpreters import find_interpreters
-from orch.model.errors import BadRequest
+from orch.model.errors import BadRequest, OrchError
 from orch.task.packages.versions import numbers
 from tests.support.projects import cli, git, package, release, write
 from tests.support.sdk_cluster import Running
@@ -75,17 +75,16 @@ def test_packages_build_on_the_nodes_own_and_inherited_launchers_see_them(run, t
     assert f"replace the preinstalled numpy {version('numpy')} with 99.0" in output(job, stderr=True)
 
 
-def test_inline_metadata_is_installed_or_named(run, tmp_path):
+def test_inline_metadata_is_installed_or_fails_the_run(run, tmp_path):
     release(tmp_path / "wheels", "addon", "1.0")
     write(tmp_path, {"s.py": '# /// script\n# dependencies = ["addon"]\n# ///\nimport addon; print(addon.V)'})
     assert output(run("s.py")) == "1.0"
     write(tmp_path, {"s.py": '# /// script\n# dependencies = ["absent"]\n# ///\nprint("ran")'})
-    job = run("s.py")
-    assert output(job) == "ran"
-    assert "starts without the dependencies in the script's inline metadata" in output(job, stderr=True)
+    with pytest.raises(OrchError, match="could not install the dependencies of s"):
+        run("s.py")
 
 
-def test_poetry_lock_and_a_conda_environment_decide_versions(run, tmp_path, caplog):
+def test_poetry_lock_decides_versions(run, tmp_path):
     for number in ("1.0", "2.0"):
         release(tmp_path / "wheels", "deep", number)
     release(tmp_path / "wheels", "addon", "1.0", ["deep"])
@@ -93,9 +92,6 @@ def test_poetry_lock_and_a_conda_environment_decide_versions(run, tmp_path, capl
     lock = "".join(f'[[package]]\nname = "{name}"\nversion = "1.0"\n' for name in ("addon", "deep"))
     write(tmp_path, {"poetry.lock": lock})
     assert output(run("python", "-c", "import own", project=".")) == "1.0"
-    write(tmp_path, {"environment.yml": "dependencies:\n- cudatoolkit=11\n- pip:\n  - deep<2\n  - -e .\n"})
-    assert output(run("python", "-c", "import own", requirements="environment.yml")) == "1.0"
-    assert "omits these entries of environment.yml: cudatoolkit=11" in caplog.text
 
 
 def test_a_workspace_member_gets_its_lock_siblings_extras_and_groups(running, tmp_path):
@@ -119,16 +115,15 @@ def test_a_workspace_member_gets_its_lock_siblings_extras_and_groups(running, tm
     assert "1.0 1.0 1.0" in done.stdout, done.stderr
 
 
-def test_a_project_gets_its_python_and_a_plain_script_is_warned(running, run, tmp_path, other, caplog):
+def test_a_script_and_a_project_get_their_python(running, run, tmp_path, other):
     minor = other[0].rpartition(".")[0]
     write(tmp_path, {".python-version": minor, "s.py": PRINT_VERSION})
-    assert output(run("s.py")) == platform.python_version()
-    assert (
-        f".python-version asks for Python {minor}, but the run uses Python {platform.python_version()}" in caplog.text
-    )
-    assert cli(running, tmp_path, "run", "-memory=300MiB", "-python", minor, "s.py").stdout == f"{other[0]}\n"
+    assert output(run("s.py")) == other[0]
+    done = cli(running, tmp_path, "run", "-memory=300MiB", "-python", platform.python_version(), "s.py")
+    assert done.stdout == f"{platform.python_version()}\n"
     write(tmp_path, {"pyproject.toml": '[project]\nname = "own"\nversion = "1"\nrequires-python = ">=3.11"\n'})
     assert output(run("s.py", project=".", env={"UV_OFFLINE": "1"})) == other[0]
+    (tmp_path / ".python-version").unlink()
     write(tmp_path, {"pyproject.toml": '[project]\nname = "own"\nversion = "1"\nrequires-python = ">=3.39"\n'})
     with pytest.raises(BadRequest, match=r"pyproject.toml needs Python >=3\.39, but the nodes have only"):
         run("s.py", project=".")

@@ -16,10 +16,11 @@ from uv import find_uv_bin
 from orch.task import entry
 
 
-def make_wheel(directory, name, version, *, origin="", needs=()):
+def make_wheel(directory, name, version, *, origin="", needs=(), python=""):
     """A package whose `V`, and whose console script of the same name, give its version and origin."""
     info = f"{name}-{version}.dist-info"
     metadata = f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n"
+    metadata += f"Requires-Python: {python}\n" * bool(python)
     files = {
         f"{name}/__init__.py": f"V = {f'{version} {origin}'.strip()!r}\ndef main():\n    print(V)\n",
         f"{info}/METADATA": metadata + "".join(f"Requires-Dist: {need}\n" for need in needs),

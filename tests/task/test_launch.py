@@ -21,11 +21,11 @@ ARRAY = {"array": {}}
 
 @cases(
     "plan, has_packages, is_reset",
-    script=({"script": ["a.py"], "pip": [], "pins": {"inline": []}}, False, False),
+    script=({"script": ["a.py"], "pip": [], "pins": {}}, False, False),
     pip=({"pip": ["a"]}, True, False),
     requirements=({"requirements": ["a.txt"]}, True, False),
     project=({"project": "."}, True, False),
-    inline_metadata=({"pins": {"inline": ["a"]}}, True, False),
+    inline_metadata=({"pins": {"inline": {"path": "a.py"}}}, True, False),
     poetry=({"pins": {"poetry": {}}}, True, False),
     array=(ARRAY, False, True),
     single_call=({"calls": 1}, False, False),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import posixpath
+import stat
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
@@ -18,6 +19,7 @@ from orch.drivers.schema import config_of
 from orch.model.errors import DriverError
 from orch.node.fs import mounts
 from orch.node.fs.confined import Confined, EscapesDirectory
+from orch.task.environment import HAS_PACKAGES, HOST_PIP_CONFIG
 
 PROPAGATION: Final = {"private": "rprivate", "host-to-task": "rslave", "bidirectional": "rshared"}
 SAFE_OPTIONS: Final = frozenset((
@@ -26,6 +28,7 @@ SAFE_OPTIONS: Final = frozenset((
 ))  # fmt: skip
 """Bind options without effect on the host. Podman's overlay options, for example, name host directories."""
 LOGS: Final = "/alloc/logs"
+PIP_CONFIG: Final = Path("/etc/pip.conf")
 
 
 def container_mounts(task: TaskConfig, policy: ContainerPolicy) -> dict[str, object]:
@@ -53,6 +56,9 @@ def container_mounts(task: TaskConfig, policy: ContainerPolicy) -> dict[str, obj
     ):
         if source and (target not in taken or target == LOGS):
             binds.append(_bind(source, target, access, label))
+    # Isolated tasks can read this file too, unless its mode keeps it from them. A label would change the host's file.
+    if task.env.get(HAS_PACKAGES) and PIP_CONFIG.is_file() and PIP_CONFIG.stat().st_mode & stat.S_IROTH:
+        binds.append(_bind(str(PIP_CONFIG), HOST_PIP_CONFIG, "ro"))
     options = {
         "VolumeDriver": config.get("volume_driver"),
         "Binds": binds,

@@ -13,13 +13,14 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 
+from . import build_variables
 from .layers import Base
 
 UNUSED_SECONDS = 7 * 86400
 COMPLETE = ".complete"
 COPIES = ".copies"
 """The suffix of the directory with an environment's private copies."""
-LAYOUT = 2
+LAYOUT = 3
 """A part of every key, so that no run gets an environment of another layout, which its runs may have changed."""
 
 
@@ -29,8 +30,17 @@ def path_of(base: Base, key: Sequence[object], cache: Path) -> Path:
 
 
 def cached(base: Base, key: Sequence[object], cache: Path, build: Callable[[Path], None]) -> Path:
-    """The environment with this key, built by one task while the others wait."""
-    target = path_of(base, key, cache)
+    """The environment with this key. If a package is built from source, all the installer's variables join the key."""
+    target = _complete(path_of(base, key, cache), build)
+    built_with = target / build_variables.BUILT_WITH
+    if built_with.exists() and built_with.read_text() != build_variables.digest():
+        return _complete(path_of(base, [*key, build_variables.digest()], cache), build)
+    return target
+
+
+def _complete(target: Path, build: Callable[[Path], None]) -> Path:
+    """One task builds the environment while the others wait."""
+    cache = target.parent
     cache.mkdir(parents=True, exist_ok=True)
     os.set_inheritable(lock(target.with_suffix(".used"), shared=True), True)
     target.with_suffix(".used").touch()

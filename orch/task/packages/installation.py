@@ -4,20 +4,30 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 from .. import environment
 from ..user_text import NotText
-from . import layers, poetry_sources
+from . import conda_prefix, layers, pip_install, pip_settings, poetry_sources
 from .environment_cache import cached, digest
-from .installer import InstallFailed, compile_bytecode, install, warn
+from .installer import InstallFailed, compile_bytecode, install, say, warn
 from .layers import Base
-from .pins import SURROUNDINGS, Pins, PoetryProject
+from .pins import SURROUNDINGS, CondaEnvironment, InlineScript, Pins, PoetryProject
+from .pip_install import Requirements
+from .pip_settings import PipSettings
 from .private_environment import private_environment
-from .release_packages import agreed_environment, constraint_arguments, constraints_of, release
-from .requirements import Sources, installer_arguments
+from .release_packages import (
+    CONSTRAINTS_HEAD,
+    agreed_environment,
+    agreed_resolution,
+    constraint_arguments,
+    constraints_of,
+    release,
+)
+from .requirements import Sources
+from .uv_project import install_selection
 
 if TYPE_CHECKING:
     from ..plan import Plan
@@ -27,15 +37,15 @@ LOCAL_PACKAGES = "local-packages.txt"
 PROJECT_FILES = ("pyproject.toml", "uv.lock", "uv.toml", "setup.py", "setup.cfg", "requirements*.txt")
 """The files that determine a project's dependencies."""
 UNLOCKED = ".orch-unlocked"
-"""In a replica's `local`: the project's `uv.lock` is the release's resolution, and was not uploaded."""
+"""In a replica's `local`: the lock of the project or the script is the release's resolution, and was not uploaded."""
 
 
 class OwnPackages(NamedTuple):
     """Packages of the upload, which each task installs on top of the cached dependencies."""
 
     arguments: list[str]
-    warning: str = ""
-    """What the user is told if the installation fails. Without a warning, the run fails."""
+    advice: str = ""
+    """What the user can do if the installation fails."""
 
 
 def prepare(plan: Plan, python: str, local: Path) -> Path:
@@ -65,58 +75,163 @@ def _dependencies(plan: Plan, base: Base, local: Path) -> tuple[Path, list[OwnPa
     pins = plan.get("pins", {})
     packages, files = plan.get("pip") or (), plan.get("requirements") or ()
     if plan.get("project"):
-        return _with_project(base, plan["project"], pins, local, plan.get("directory", ""))
+        return _with_project(base, plan["project"], pins, local)
     if "poetry" in pins:
         return _with_poetry(base, pins["poetry"], local)
-    if pins.get("inline"):
-        try:
-            return _with_requirements(base, [*packages, *pins["inline"]], files, local), []
-        except InstallFailed as failure:
-            if release():  # or else the replicas would differ
-                raise
-            warn(f"{failure}. The run starts without the dependencies in the script's inline metadata")
+    if "inline" in pins:
+        return _with_script(base, pins["inline"], local), []
+    if "conda" in pins:
+        return _with_conda(base, pins["conda"], packages, files, local), []
     return _with_requirements(base, packages, files, local), []
+
+
+def _requirements(base: Base, packages: Sequence[str], files: Sequence[str], root: Path) -> Requirements:
+    settings = PipSettings.read() if packages or files else PipSettings({}, {})
+    variables = {**os.environ, **pip_settings.as_variables(settings.values)}
+    sources = Sources(root, [*packages, *(f"-r {name}" for name in files)], variables)
+    return Requirements(base, packages, files, sources, settings)
 
 
 def _with_requirements(
     base: Base, packages: Sequence[str], files: Sequence[str], local: Path, *, is_tool: bool = False
 ) -> Path:
     """An environment with these packages in front of the packages of the base. No release pins a tool."""
-    root, includes = Path.cwd(), [word for name in files for word in ("-r", name)]
-    sources = Sources(root, [*packages, *(f"-r {name}" for name in files)], os.environ)
-    parents = base.site_packages
+    wanted = _requirements(base, packages, files, Path.cwd())
+
+    def fill(target: Path, resolution: str) -> None:
+        if is_tool:
+            pip_install.install_as_pip(wanted, None, target, "")
+        else:
+            _install_requirements(wanted, target, resolution, local)
+
+    key = [digest(_uv_configuration(Path.cwd()), Path.cwd())] if _is_for_uv(wanted) else []
+    is_agreed = bool(wanted.what) and not (is_tool or wanted.sources.has_pylock)
+    return _layer(base, [wanted], key, fill, local, "" if is_agreed else None)
+
+
+def _is_for_uv(wanted: Requirements) -> bool:
+    return wanted.sources.has_pylock or bool(pip_settings.uv_choice(os.environ))
+
+
+def _install_requirements(wanted: Requirements, target: Path, resolution: str, local: Path) -> None:
+    if not wanted.what:
+        return
+    if reason := pip_settings.conflict(os.environ, wanted.settings.values, wanted.sources.options):
+        raise InstallFailed(reason)
+    if _is_for_uv(wanted):
+        pip_install.install_as_uv(wanted, _uv(local), target, resolution)
+    else:
+        pip_install.install_as_pip(wanted, environment.uv(), target, resolution)
+
+
+def _layer(
+    base: Base,
+    lists: Sequence[Requirements],
+    key: Sequence[object],
+    fill: Callable[[Path, str], None],
+    local: Path,
+    agreed_besides: str | None,
+) -> Path:
+    """An environment in front of the packages of the base, into which `fill` installs the lists.
+
+    `agreed_besides` is what a release's resolution has besides these packages; None if there is nothing to agree on.
+    """
+    root, parents = Path.cwd(), base.site_packages
 
     def build(target: Path, resolution: str = "") -> None:
         layers.create(target, base, parents)
-        arguments = [*constraint_arguments(resolution, target), *includes, *installer_arguments(packages)]
-        what, python = " ".join([*packages, *includes]), str(target / "bin/python")
-        uv = _uv(local) if sources.has_pylock else environment.uv()
-        if what and uv:
-            if sources.has_extra_index and "UV_INDEX_STRATEGY" not in os.environ:
-                # As with pip, a version that the extra index lacks comes from the default index.
-                arguments = ["--index-strategy", "unsafe-first-match", *arguments]
-            with layers.showing([] if sources.has_pylock else parents, target, sources.hashed):
-                install(what, [uv, "pip", "install", "--python", python, *arguments], target)
-            compile_bytecode(target)
-        elif what:
-            if sources.hashed:
-                arguments = ["--ignore-installed", *arguments]
-            install(what, [python, "-m", "pip", "install", *arguments], target)
+        fill(target, resolution)
         if parents:
             layers.inherit_launchers(base, target)
         layers.provide_pip(target, parents)
 
     inherited = [str(path) for path in layers.distributions(parents).values()]
-    content = digest([*sources.paths, *_uv_configuration(root)], root)
-    key = [sorted(packages), list(files), sources.settings, parents, inherited, content]
-    cache = local / "packages" if sources.can_change else environment.cache(local)
-    if release() and (packages or files) and not (is_tool or sources.has_pylock):
-        made = agreed_environment(base, key, cache, build, lambda path: constraints_of(path, parents), local)
+    key = [*key, parents, inherited]
+    for wanted in lists:
+        key.append([wanted.packages, wanted.files, wanted.sources.settings, digest(wanted.sources.paths, root)])
+    cache = local / "packages" if any(wanted.sources.can_change for wanted in lists) else environment.cache(local)
+    if release() and agreed_besides is not None:
+        made = agreed_environment(
+            base, key, cache, build, lambda path: constraints_of(path, parents) + agreed_besides, local
+        )
     else:
         made = cached(base, key, cache, build)
     if replaced := layers.replaced(parents, made):
         warn(f"the run's requirements replace the preinstalled {', '.join(replaced)}")
     return made
+
+
+def _with_conda(
+    base: Base, conda: CondaEnvironment, packages: Sequence[str], files: Sequence[str], local: Path
+) -> Path:
+    """An environment with the pip section and the run's other requirements, in front of the conda packages."""
+    agreed = conda_prefix.builds_in(agreed_resolution(local)) if release() else []
+    prefix = conda_prefix.prefix_for(conda, agreed, lambda: _python_with("rattler", "py-rattler", local), local)
+    before = dict(os.environ)
+    conda_prefix.activate(prefix, conda)
+    has_python = (prefix / "bin/python").exists()
+    inner = Base.of(str(prefix / "bin/python")) if has_python else base
+    section = _requirements(inner, conda["pip"], (), Path(conda["directory"]).resolve())
+    others = _requirements(inner, packages, files, Path.cwd())
+
+    def fill(target: Path, resolution: str) -> None:
+        if conda["pip"]:
+            pip_install.install_pip_section(section, conda["pip"], target, resolution)
+        if others.what:
+            arguments = [*constraint_arguments(resolution, target), *others.arguments]
+            pip_install.run_pip(others, target, arguments, others.what)
+        if has_python:
+            conda_prefix.link_data(prefix, target)
+
+    builds = conda_prefix.resolution_of(prefix)
+    made = _layer(inner, [section, others], [str(prefix)], fill, local, builds)
+    if release() and not agreed and conda_prefix.builds_in(agreed_resolution(local)) != conda_prefix.builds_in(builds):
+        os.environ.clear()  # another replica's offer has won
+        os.environ.update(before)
+        return _with_conda(base, conda, packages, files, local)
+    return made
+
+
+def _with_script(base: Base, script: InlineScript, local: Path) -> Path:
+    """The environment that `uv run` makes for a script with inline metadata."""
+    import shutil
+
+    root, path = Path.cwd(), Path(script["path"]).resolve()
+    lock = path.with_name(f"{path.name}.lock")
+    shares_lock = _shares_lock(lock, local)
+
+    def build(target: Path, resolution: str = "") -> None:
+        uv, options = _uv(local), ["--script", str(path), "--python", base.python]
+        what = f"the dependencies of {path.name}"
+        if resolution:
+            lock.write_text(resolution, "utf-8")
+        elif shares_lock:
+            install(what, [uv, "lock", *options], target)
+        locked = ["--frozen" if shares_lock else "--locked"] * lock.exists()
+        install(what, [uv, "sync", "--active", *options, *locked], target, {"VIRTUAL_ENV": str(target)})
+        compile_bytecode(target)
+        if shares_lock:
+            shutil.copyfile(lock, target / "uv.lock")
+        layers.provide_pip(target, [])
+
+    sources = Sources(root, (), os.environ)
+    directories = [directory for directory in path.parents if directory.is_relative_to(root)]
+    configuration = [file for directory in directories for file in _uv_configuration(directory)]
+    files = [*(root / name for name in script["files"]), *sources.paths, *configuration]
+    key = [script["metadata"], sources.settings, digest(files, root)]
+    cache = local / "packages" if script["can_change"] else environment.cache(local)
+    if shares_lock:
+        return agreed_environment(base, [*key, UNLOCKED], cache, build, _resolution_of, local)
+    return cached(base, key, cache, build)
+
+
+def _shares_lock(lock: Path, local: Path) -> bool:
+    """Whether the replicas of a release agree on a lock that was not uploaded. Removes an earlier attempt's lock."""
+    if not release() or (lock.exists() and not (local / UNLOCKED).exists()):
+        return False
+    (local / UNLOCKED).touch()
+    lock.unlink(missing_ok=True)
+    return True
 
 
 def _with_poetry(base: Base, project: PoetryProject, local: Path) -> tuple[Path, list[OwnPackages]]:
@@ -128,9 +243,9 @@ def _with_poetry(base: Base, project: PoetryProject, local: Path) -> tuple[Path,
     if editable and project["is_complete"]:
         packages = [package for package in packages if package not in editable]
         own.append(OwnPackages(["-r", poetry_sources.write_project(local / "packages/editable", project, editable)]))
-    if project["is_package"]:  # many applications are no package, and do not say so
-        warning = "The run starts with only the dependencies, as after `poetry install --no-root`"
-        own.append(OwnPackages(["-e", str(root / project["directory"])], warning))
+    if project["is_package"]:
+        advice = "If the project is no package, set `package-mode = false` in [tool.poetry]"
+        own.append(OwnPackages(["--no-config", "-e", str(root / project["directory"])], advice))
 
     def build(target: Path, resolution: str = "") -> None:
         layers.create(target, base, [])
@@ -142,29 +257,17 @@ def _with_poetry(base: Base, project: PoetryProject, local: Path) -> tuple[Path,
         layers.provide_pip(target, [])
 
     sources = Sources(root, map(poetry_sources.requirement, packages), os.environ)
-    key = [project, sources.settings, digest([*sources.paths, *_uv_configuration(root)], root)]
+    key = [project, sources.settings, digest(sources.paths, root)]
     can_change = not project["is_complete"] and (sources.can_change or editable)
     cache = local / "packages" if can_change else environment.cache(local)
     if release() and not project["is_complete"]:
-        made = agreed_environment(base, key, cache, build, constraints_of, local)
-    else:
-        made = cached(base, key, cache, build)
-    poetry_sources.repeat_warning(made)
-    return made, own
+        return agreed_environment(base, key, cache, build, constraints_of, local), own
+    return cached(base, key, cache, build), own
 
 
-def pip_flags(project: str, directory: str) -> str:
-    """The flags that install a project with pip, for a user in `directory`. Both paths start at the upload's top."""
-    path = Path(os.path.relpath(project, directory or ".")).as_posix()
-    if path.partition("/")[0] == "..":
-        return f"-root {Path(os.path.relpath('.', directory)).as_posix()} -pip {path}"
-    return "-pip ." if path == "." else f"-pip ./{path}"
-
-
-def _with_project(base: Base, name: str, pins: Pins, local: Path, directory: str) -> tuple[Path, list[OwnPackages]]:
+def _with_project(base: Base, name: str, pins: Pins, local: Path) -> tuple[Path, list[OwnPackages]]:
     """The environment of a uv project: its dependencies are cached, and its own packages are this task's."""
     import shutil
-    import subprocess
 
     uv = _uv(local)
     project, top, root = _locate(name, pins, local)
@@ -172,32 +275,38 @@ def _with_project(base: Base, name: str, pins: Pins, local: Path, directory: str
     selection += [f"--group={group}" for group in pins.get("groups", ())]
     common = ["--project", str(project), "--python", base.python, *selection]
     lock = top / "uv.lock"
-    shares_lock = bool(release()) and (not lock.exists() or (local / UNLOCKED).exists())
-    if shares_lock:
-        (local / UNLOCKED).touch()
-        lock.unlink(missing_ok=True)
+    shares_lock = _shares_lock(lock, local)
 
-    def build_dependencies(target: Path, resolution: str = "") -> None:
+    def synchronize(target: Path, resolution: str) -> list[str]:
         if resolution:
             lock.write_text(resolution, "utf-8")
         # To check the lock, uv may build workspace members that were not uploaded.
         locked = ["--frozen" if resolution or "place" in pins else "--locked"] * lock.exists()
-        command = [uv, "sync", *common, *locked, "--no-install-local"]
-        try:
-            install("the project's dependencies", command, target)
-        except InstallFailed as failure:
-            if locked:
-                raise
-            raise InstallFailed(
-                f"{failure}. Without a uv.lock, uv first resolves all extras and groups. To install only the project "
-                f"and its dependencies, as pip does, replace -project with `{pip_flags(name, directory)}`"
-            ) from None
-        compile_bytecode(target)
-        listed = subprocess.check_output([uv, "export", *common, "--frozen", "--no-annotate"], text=True)
-        own = [line for line in listed.replace("\\\n", "").splitlines() if line.startswith(("-e ", ".", "/"))]
-        (target / LOCAL_PACKAGES).write_text("\n".join(own))
+        install("the project's dependencies", [uv, "sync", *common, *locked, "--no-install-local"], target)
+        listing = target / "requirements.txt"
+        install("", [uv, "export", *common, "-q", "--frozen", "--no-annotate", "-o", str(listing)], target)
+        lines = listing.read_text("utf-8").replace("\\\n", "").splitlines()
+        listing.unlink()
         if shares_lock:
             shutil.copyfile(lock, target / lock.name)
+        return [line for line in lines if line.startswith(("-e ", ".", "/"))]
+
+    def install_selected(target: Path, resolution: str) -> list[str]:
+        layers.create(target, base, [])
+        options = [*selection, *(f"--group={group}" for group in pins.get("default_groups", ()))]
+        own = install_selection(uv, project, top, [*options, *constraint_arguments(resolution, target)], target)
+        return own + [f"-e ./{os.path.relpath(project, top)}"] * pins.get("is_package", False)
+
+    def build_dependencies(target: Path, resolution: str = "") -> None:
+        try:
+            own = (install_selected if resolution.startswith(CONSTRAINTS_HEAD) else synchronize)(target, resolution)
+        except InstallFailed:
+            if resolution or lock.exists():
+                raise
+            say("uv cannot lock all extras and groups of the project")
+            own = install_selected(target, "")
+        compile_bytecode(target)
+        (target / LOCAL_PACKAGES).write_text("\n".join(own))
         layers.provide_pip(target, [])
 
     roots = dict.fromkeys([root, local / "code"] if "place" in pins else [root])
@@ -206,16 +315,18 @@ def _with_project(base: Base, name: str, pins: Pins, local: Path, directory: str
     key = [os.path.relpath(project, root), selection, sources.settings, digest([*described, *sources.paths], root)]
     cache = environment.cache(local)
     if shares_lock:
-        dependencies = agreed_environment(base, [*key, UNLOCKED], cache, build_dependencies, _lock_of, local)
-        shutil.copyfile(dependencies / lock.name, lock)  # for a program that calls `uv run`
+        dependencies = agreed_environment(base, [*key, UNLOCKED], cache, build_dependencies, _resolution_of, local)
+        if (dependencies / lock.name).exists():
+            shutil.copyfile(dependencies / lock.name, lock)  # for a program that calls `uv run`
     else:
         dependencies = cached(base, key, cache, build_dependencies)
     own = dependencies / LOCAL_PACKAGES
     return dependencies, [OwnPackages(["--directory", str(top), "-r", str(own)])] if own.read_text() else []
 
 
-def _lock_of(dependencies: Path) -> str:
-    return (dependencies / "uv.lock").read_text("utf-8")
+def _resolution_of(dependencies: Path) -> str:
+    lock = dependencies / "uv.lock"
+    return lock.read_text("utf-8") if lock.exists() else constraints_of(dependencies)
 
 
 def _locate(name: str, pins: Pins, local: Path) -> tuple[Path, Path, Path]:
@@ -244,9 +355,7 @@ def _install_own(packages: OwnPackages, target: Path, local: Path) -> None:
     try:
         install("the project", command, target)
     except InstallFailed as failure:
-        if not packages.warning:
-            raise
-        warn(f"{failure}. {packages.warning}")
+        raise InstallFailed(". ".join(filter(None, [str(failure), packages.advice]))) from None
 
 
 def _uv(local: Path) -> str:
@@ -259,8 +368,18 @@ def _uv(local: Path) -> str:
     found = subprocess.run(command, cwd=local, capture_output=True, text=True, check=False)
     if found.returncode == 0:
         return found.stdout.splitlines()[-1]
-    tools = _with_requirements(Base.of(sys.executable), ["--ignore-installed", "uv"], (), local, is_tool=True)
-    return str(tools / "bin/uv")
+    return str(_tool("uv", local) / "bin/uv")
+
+
+def _python_with(module: str, package: str, local: Path) -> str:
+    """orch's own Python has its dependencies, and an image gets the package from pip."""
+    import importlib.util
+
+    return sys.executable if importlib.util.find_spec(module) else str(_tool(package, local) / "bin/python")
+
+
+def _tool(package: str, local: Path) -> Path:
+    return _with_requirements(Base.of(sys.executable), ["--ignore-installed", package], (), local, is_tool=True)
 
 
 def _uv_configuration(root: Path) -> list[Path]:

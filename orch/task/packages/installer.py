@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import re
 import sys
@@ -11,10 +12,12 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from .. import environment
-from . import certificates
+from . import build_variables, certificates
 
 UV_CACHE = "uv-2"
 """Not `uv`: a host's directory of that name may have files that runs have edited through hard links."""
+DOWNLOADS = {"uv": ("archive-v0", "wheels-v8", "simple-v28", "git-v2"), "pip": ("http-v2",)}
+"""The parts of each installer's cache that no variable affects. An installer with other names only downloads more."""
 MIB_PER_INSTALLER = 256
 """Each installer is matched by an interpreter that compiles bytecode."""
 PROGRESS_SECONDS = 10.0
@@ -24,8 +27,12 @@ class InstallFailed(Exception):
     """The installer has printed the reason."""
 
 
+def say(text: str) -> None:
+    print(text, file=sys.stderr, flush=True)
+
+
 def warn(text: str) -> None:
-    print(f"warning: {text}", file=sys.stderr, flush=True)
+    say(f"warning: {text}")
 
 
 def concurrency() -> dict[str, str]:
@@ -35,16 +42,44 @@ def concurrency() -> dict[str, str]:
     return {"UV_CONCURRENT_INSTALLS": str(installs), "UV_CONCURRENT_BUILDS": str(min(installs, environment.cpus()))}
 
 
-def install(what: str, command: Sequence[str], target: Path, logins: Mapping[str, str] | None = None) -> None:
-    print(f"installing {what}", file=sys.stderr, flush=True)
+def install(
+    what: str,
+    command: Sequence[str],
+    target: Path,
+    settings: Mapping[str, str] | None = None,
+    *,
+    directory: Path | None = None,
+) -> None:
+    """Run an installer with the run's variables and with `settings`. Without `what`, nothing is announced."""
+    if what:
+        say(f"installing {what}")
     cache = environment.cache(target.parents[1])
-    defaults = {**certificates.uv_variables(), "UV_CACHE_DIR": str(cache / UV_CACHE), "UV_PYTHON_DOWNLOADS": "never"}
-    variables = {**defaults, **concurrency(), **(logins or {}), **os.environ, "UV_PROJECT_ENVIRONMENT": str(target)}
+    defaults = {**certificates.uv_variables(), **_caches(cache), **concurrency(), "UV_PYTHON_DOWNLOADS": "never"}
+    variables = {**defaults, **build_variables.visible(), **(settings or {}), "UV_PROJECT_ENVIRONMENT": str(target)}
+    variables["PWD"] = str(directory or Path.cwd())
     if target.parent != cache or "UV_CACHE_DIR" in os.environ or variables.get("UV_LINK_MODE") == "symlink":
         variables["UV_LINK_MODE"] = "copy"  # a file that a run can edit has no link into a cached environment
-    variables.pop("VIRTUAL_ENV", None)  # uv warns if this names another environment
-    if _run(command, variables, target):
+    if _run(command, variables, target, directory):
         raise InstallFailed(f"could not install {what}: see the installer's output above")
+    if any(target.glob("lib/*/site-packages/*.dist-info/uv_build.json")):
+        mark_as_built(target)
+
+
+def mark_as_built(target: Path) -> None:
+    """Keep runs with other variables from reusing this environment."""
+    (target / build_variables.BUILT_WITH).write_text(build_variables.digest())
+
+
+def _caches(cache: Path) -> dict[str, str]:
+    """An installer reuses a wheel that it has built, whatever the variables were. So only its downloads are shared."""
+    own = cache / "builds" / build_variables.digest()
+    for installer, shared in (("uv", cache / UV_CACHE), ("pip", cache / "pip")):
+        (own / installer).mkdir(parents=True, exist_ok=True)
+        for name in DOWNLOADS[installer]:
+            (shared / name).mkdir(parents=True, exist_ok=True)
+            with contextlib.suppress(FileExistsError):
+                (own / installer / name).symlink_to(os.path.relpath(shared / name, own / installer))
+    return {"UV_CACHE_DIR": str(own / "uv"), "PIP_CACHE_DIR": str(own / "pip")}
 
 
 def compile_bytecode(target: Path) -> None:
@@ -66,13 +101,14 @@ def _run(command: Sequence[str], variables: Mapping[str, str], target: Path, dir
     import subprocess
 
     begun = time.monotonic()
-    with subprocess.Popen(command, stdout=sys.stderr, env=variables, cwd=directory) as installer:
+    with subprocess.Popen(
+        command, stdin=subprocess.DEVNULL, stdout=sys.stderr, env=variables, cwd=directory
+    ) as installer:
         while installer.returncode is None:
             try:
                 installer.wait(PROGRESS_SECONDS)
             except subprocess.TimeoutExpired:
-                progress = f"still installing after {time.monotonic() - begun:.0f} s{_compiled(target)}"
-                print(progress, file=sys.stderr, flush=True)
+                say(f"still installing after {time.monotonic() - begun:.0f} s{_compiled(target)}")
     return installer.returncode
 
 

@@ -24,20 +24,12 @@ DOWNLOADS = "ORCH_PYTHON_DOWNLOADS"
 def choose(request: PythonRequest, local: str) -> str:
     """The path of the interpreter. Exits if the request cannot be met."""
     own = "{}.{}.{}".format(*sys.version_info)
-    installed = json.loads(os.environ.get(INTERPRETERS) or "{}") if request["may_switch"] else {}
-    installed[own] = sys.executable
-    wanted = request["specifiers"][0]
-    may_download = request["may_switch"] and os.environ.get(DOWNLOADS) == "1" and downloads_allowed(dict(os.environ))
-    for specifier in request["specifiers"]:
-        if versions := [version for version in installed if allows(specifier, version)]:
-            version = min(versions, key=lambda version: _distance(version, own))
-            if specifier != wanted:
-                print(f"warning: {unmet(request, version)}", file=sys.stderr, flush=True)
-            return str(installed[version])
-        if may_download and (python := _download(specifier, local)):
-            if specifier != wanted:
-                print(f"warning: {unmet(request, shown(specifier))}", file=sys.stderr, flush=True)
-            return python
+    installed = {**json.loads(os.environ.get(INTERPRETERS) or "{}"), own: sys.executable}
+    if versions := [version for version in installed if allows(request["specifier"], version)]:
+        return str(installed[min(versions, key=lambda version: _distance(version, own))])
+    may_download = os.environ.get(DOWNLOADS) == "1" and downloads_allowed(dict(os.environ))
+    if may_download and (python := _download(request["specifier"], local)):
+        return python
     sys.exit(unavailable(request, "this task has only " + ", ".join(sorted(installed, key=numbers))))
 
 
@@ -45,23 +37,13 @@ def downloads_allowed(variables: Mapping[str, str]) -> bool:
     return variables.get("UV_PYTHON_DOWNLOADS") not in ("never", "false", "0")
 
 
-def unmet(request: PythonRequest, used: str) -> str:
-    wanted = shown(request["specifiers"][0])
-    text = f"{request['source']} asks for Python {wanted}, but the run uses Python {used}"
-    if request.get("in_image"):
-        return f"{text}, which is the image's; choose an image with the wanted version"
-    if request["may_switch"]:
-        return f"{text}; the node option python.interpreters adds interpreters"
-    return f"{text}, which has the node's packages; -python '{wanted}' selects that version without them"
-
-
 def unavailable(request: PythonRequest, offer: str) -> str:
-    text = f"{request['source']} needs Python {shown(request['specifiers'][-1])}, but {offer}"
+    text = f"{request['source']} needs Python {shown(request['specifier'])}, but {offer}"
     if request.get("in_image"):
-        return f"{text}: choose an image with the wanted version"
+        return f"{text}: choose an image with that version, or another version with -python or python="
     return (
-        f"{text}: add an interpreter with the node option python.interpreters, "
-        "or use -image or image= with that version"
+        f"{text}: choose another version with -python or python=, add an interpreter with the node option "
+        "python.interpreters, or use -image or image= with that version"
     )
 
 

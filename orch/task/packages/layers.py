@@ -16,7 +16,7 @@ from . import launchers
 
 _DESCRIBE = "import json, sys, sysconfig; print(json.dumps([sys.version, sys.path, sysconfig.get_path('scripts')]))"
 _DISTRIBUTION = re.compile(
-    r"([A-Za-z0-9][\w.]*)-(\d+(?:\.\d+)*(?:(?:a|b|rc|\.post|\.dev)\d+)*(?:\+[\w.]+)?)\.dist-info"
+    r"([A-Za-z0-9][\w.]*)-((?:\d+!)?\d+(?:\.\d+)*(?:(?:a|b|rc|\.post|\.dev)\d+)*(?:\+[\w.]+)?)\.dist-info"
 )
 _STAND_IN = "orch-stand-in"
 
@@ -48,14 +48,14 @@ def create(target: Path, base: Base, parents: Iterable[str]) -> None:
 
     if base.python == sys.executable:
         venv.EnvBuilder(symlinks=True).create(target)
-    else:
-        subprocess.check_call([base.python, "-I", "-m", "venv", "--without-pip", str(target)])
+    elif subprocess.call([base.python, "-I", "-m", "venv", "--without-pip", str(target)]):
+        raise OSError(f"{base.python} cannot create a virtual environment")
     lines = "".join(f"import site; site.addsitedir({parent!r})\n" for parent in parents)
     (site_packages(target) / "zz_orch_parents.pth").write_text(lines)  # .pth files are read in the order of names
 
 
 def site_packages(environment: Path) -> Path:
-    return next(environment.glob("lib/*/site-packages"))
+    return next(path for path in environment.glob("lib/*/site-packages") if not path.parent.is_symlink())
 
 
 def distributions(directories: Iterable[str | Path]) -> dict[str, Path]:
@@ -101,6 +101,11 @@ def replaced(parents: Sequence[str], target: Path) -> list[str]:
         for name, path in distributions([site_packages(target)]).items()
         if name in inherited and version_of(path) != version_of(inherited[name])
     ]
+
+
+def versions(target: Path) -> dict[str, str]:
+    """Of the environment's own packages."""
+    return {name: version_of(path) for name, path in distributions([site_packages(target)]).items()}
 
 
 def version_of(distribution: Path) -> str:

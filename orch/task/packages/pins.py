@@ -11,12 +11,31 @@ class _OptionalKeys(TypedDict, total=False):
 
 
 class PythonRequest(_OptionalKeys):
-    specifiers: list[str]
-    """In order of preference. The run fails if the node meets none; an empty specifier is the node's Python."""
+    specifier: str
     source: str
-    """Where the first specifier is written, for messages."""
-    may_switch: bool
-    """False if the run may rely on the node's packages, which only the node's Python has."""
+    """Where the specifier is written, for messages."""
+
+
+class CondaEnvironment(TypedDict):
+    file: str
+    directory: str
+    """Where the file is, and so where its relative paths start."""
+    channels: list[str]
+    specs: list[str]
+    pip: list[str]
+    variables: dict[str, str]
+
+
+class InlineScript(TypedDict):
+    """A script whose inline metadata has dependencies."""
+
+    path: str
+    metadata: str
+    """For the cache's key."""
+    files: list[str]
+    """What uv reads besides: the script's lock, and local sources."""
+    can_change: bool
+    """Whether a source is editable, a branch or a URL."""
 
 
 class PoetryPackage(TypedDict, total=False):
@@ -64,8 +83,12 @@ class Pins(TypedDict, total=False):
     """The root of the project's uv workspace."""
     place: str
     """Where the working directory belongs in `SURROUNDINGS`, if the project needs files from outside."""
-    inline: list[str]
-    """The dependencies in a script's inline metadata."""
+    default_groups: list[str]
+    """The groups that `uv sync` installs unasked."""
+    is_package: bool
+    """Whether `uv sync` installs the project itself."""
+    inline: InlineScript
+    conda: CondaEnvironment
     poetry: PoetryProject
 
 

@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from .installer import InstallFailed, install, warn
+from .installer import InstallFailed, install
 from .pins import PoetryPackage, PoetryProject
 
 _PRIMARY = ("primary", "default")
@@ -17,11 +17,11 @@ _PRIMARY = ("primary", "default")
 def install_packages(
     project: PoetryProject, packages: Sequence[PoetryPackage], uv: str, target: Path, options: Sequence[str] = ()
 ) -> None:
-    """As in Poetry, supplemental sources are the last resort. Raises: InstallFailed."""
+    """Raises: InstallFailed."""
     sources = project["sources"]
     constraints = target / "constraints.txt"
     constraints.write_text("\n".join(map(_hashed, project["constraints"])), "utf-8")
-    command = [uv, "pip", "install", "--python", str(target / "bin/python"), *options]
+    command = [uv, "pip", "install", "--no-config", "--python", str(target / "bin/python"), *options]
     if project["constraints"]:
         command += ["-c", constraints.as_uri()]  # uv splits this option's value at spaces
     searched = [name for name in sources if sources[name]["priority"] in _PRIMARY]
@@ -38,31 +38,21 @@ def install_packages(
         searched += [package["source"] for package in indirect if "source" in package]
         supplemental = [name for name in sources if name not in searched and sources[name]["priority"] != "explicit"]
 
-    def attempt(names: Sequence[str]) -> None:
-        arguments = ["-r", write_project(target / "poetry", project, packages, names)]
-        if names and "pypi" not in names:
-            arguments += ["--default-index", f"{_index(names[-1])}={sources[names[-1]]['url']}"]
-        if len(set(names)) > 1:
-            arguments += ["--index-strategy", "unsafe-best-match"]
-        install("the project's dependencies", [*command, *arguments], target, dict(_credentials(project)))
-
+    command += ["-r", write_project(target / "poetry", project, packages, searched)]
+    if searched and "pypi" not in searched:
+        command += ["--default-index", f"{_index(searched[-1])}={sources[searched[-1]]['url']}"]
+    if len(set(searched)) > 1:
+        command += ["--index-strategy", "unsafe-best-match"]
+    logins = {name: value for name, value in _credentials(project) if name not in os.environ}
     try:
-        attempt(searched)
-    except InstallFailed:
+        install("the project's dependencies", command, target, logins)
+    except InstallFailed as failure:
         if not supplemental:
             raise
-        warn(f"trying again with the supplemental sources {', '.join(supplemental)}")
-        attempt([*searched, *supplemental])
-        (target / "poetry/warning").write_text(
-            f"the sources {', '.join(supplemental)} were searched for all packages, not only for missing packages; "
-            "run `poetry lock` of Poetry 2, whose result a run installs"
-        )
-
-
-def repeat_warning(target: Path) -> None:
-    """A run that reuses the environment is warned too."""
-    if (target / "poetry/warning").exists():
-        warn((target / "poetry/warning").read_text())
+        raise InstallFailed(
+            f"{failure}. Only Poetry can tell which packages come from the supplemental sources "
+            f"{', '.join(supplemental)}: run `poetry lock` of Poetry 2, whose result a run installs"
+        ) from None
 
 
 def write_project(

@@ -13,11 +13,12 @@ from pathlib import Path
 from ..environment import RELEASE_VARIABLE
 from . import layers
 from .environment_cache import COMPLETE, cached, path_of
-from .installer import InstallFailed, warn
+from .installer import InstallFailed
 from .layers import Base
 
 BLOB_PREFIX = "private-packages-"
 """`PACKAGES_PREFIX` of `model/run_data/names.py`, which a task cannot import."""
+CONSTRAINTS_HEAD = "# The versions of the release's first replica"
 COPY = ".orch-resolution"
 """In `local`, so that a restart in place needs no server."""
 
@@ -36,10 +37,10 @@ def agreed_environment(
     local: Path,
 ) -> Path:
     """As `cached`. `build` gets the release's resolution, or "" to resolve the packages itself."""
-    agreed = _load(local)
-    usual = path_of(base, key, cache)
-    if not agreed or (usual / COMPLETE).exists():
-        own = resolution_of(cached(base, key, cache, lambda target: build(target, "")))
+    agreed = agreed_resolution(local)
+    if not agreed or (path_of(base, key, cache) / COMPLETE).exists():
+        usual = cached(base, key, cache, lambda target: build(target, ""))
+        own = resolution_of(usual)
         agreed = agreed or _offer(own, local)
         if own == agreed:
             return usual
@@ -51,7 +52,7 @@ def agreed_environment(
         ) from None
 
 
-def _load(local: Path) -> str:
+def agreed_resolution(local: Path) -> str:
     """Empty if no replica has offered a resolution yet."""
     from .. import node_api
 
@@ -74,15 +75,15 @@ def _offer(resolution: str, local: Path) -> str:
     try:
         node_api.put(BLOB_PREFIX + release(), resolution.encode())
     except node_api.Rejected:
-        if not _load(local):
+        if not agreed_resolution(local):
             raise
-    return _load(local)
+    return agreed_resolution(local)
 
 
 def constraints_of(environment: Path, parents: Sequence[str] = ()) -> str:
     """The resolution of an environment, with the preinstalled packages that may have met a requirement."""
     site = layers.site_packages(environment)
-    lines = ["# The versions of the release's first replica"]
+    lines = [CONSTRAINTS_HEAD]
     for name, path in sorted(layers.distributions([site, *parents]).items()):
         origin = path / "direct_url.json"
         if path.parent != site or not origin.exists():
@@ -90,7 +91,7 @@ def constraints_of(environment: Path, parents: Sequence[str] = ()) -> str:
         elif checkout := json.loads(origin.read_bytes()).get("vcs_info"):
             commit = checkout["commit_id"]
             if checkout.get("requested_revision") != commit:
-                warn(f"later replicas may get another commit of {name}: end its URL with @{commit}")
+                raise InstallFailed(f"replicas could get different commits of {name}: end its URL with @{commit}")
     return "\n".join(lines)
 
 

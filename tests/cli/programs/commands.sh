@@ -26,16 +26,17 @@ small show.py --name a --resume b --group c --exclude d --python e --disk f --ti
 ## inline_metadata
 cat > script.py <<END
 # /// script
-# dependencies = ["numpy"]
+# requires-python = ">=3.9"
+# dependencies = []
 # ///
 import numpy
 print(numpy.arange(4).sum())
 END
-small -env UV_OFFLINE=1 script.py
+small script.py
 #> 6
 
 ## python_version
-echo 3.8 > .python-version
+echo 3 > .python-version
 echo 'import numpy; print(numpy.arange(3).sum())' > script.py
 small script.py
 #> 3

@@ -9,7 +9,6 @@ from orch.sdk.launch.pins.packages import packages_of
 from orch.sdk.launch.settings.run_checks import timeout_seconds
 from orch.sdk.launch.settings.run_options import RunOptions
 from orch.sdk.launch.settings.run_root import rooted
-from orch.task.packages.installation import pip_flags
 from orch.task.processes.commands import find_program
 from tests.support.projects import write
 
@@ -96,20 +95,6 @@ def test_the_projects_own_package_is_to_be_installed(tmp_path, module, settings,
         (tmp_path / name).touch()
     (tmp_path / "sub").mkdir()
     assert advice in hint_for(f"No module named '{module}'", settings, tmp_path / "sub")
-
-
-@pytest.mark.parametrize(
-    ("project", "directory", "flags"),
-    [
-        (".", "", "-pip ."),
-        ("lib", "", "-pip ./lib"),
-        (".", "examples/xor", "-root ../.. -pip ../.."),
-        ("sub/lib", "sub", "-pip ./lib"),
-        ("lib", "sub", "-root .. -pip ../lib"),
-    ],
-)
-def test_the_advice_to_use_pip_starts_where_the_user_is(project, directory, flags):
-    assert pip_flags(project, directory) == flags
 
 
 @pytest.mark.parametrize(("name", "advice"), [("./absent", "-include"), ("absent-here", "-pip")])

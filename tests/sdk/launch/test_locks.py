@@ -1,4 +1,4 @@
-"""A lock is installed as written, or the difference is named. The extended tests compare with Poetry."""
+"""A lock is installed as written, or the run is rejected. The extended tests compare with Poetry."""
 
 import hashlib
 import os
@@ -6,16 +6,18 @@ import re
 import shutil
 import subprocess
 import sys
+from contextlib import nullcontext
 from importlib.metadata import version
 
 import pytest
 from uv import find_uv_bin
 
 from orch.model.errors import BadRequest
-from orch.sdk.launch.pins import conda, poetry
+from orch.sdk.launch.pins import poetry
 from orch.sdk.launch.pins.packages import UNREAD_LOCKS, packages_of
 from orch.sdk.launch.pins.run_environment import RunEnvironment
 from orch.task.packages.installation import _uv
+from tests.support.cases import cases
 from tests.support.packages import launch, make_wheel, serving
 from tests.support.programs import program
 from tests.support.projects import git, package, write
@@ -89,7 +91,7 @@ def root(tmp_path, monkeypatch):
 
 @pytest.fixture
 def run(root, url, tmp_path_factory):
-    """Gives the output of a run, which is None after a failure, and the messages of the submitter and the task."""
+    """Gives the output of a run, which is None after a failure, and the task's messages."""
 
     def run(code=SHOW, env=(), **settings):
         packages = packages_of(root, settings, None, {})
@@ -98,8 +100,7 @@ def run(root, url, tmp_path_factory):
         plan = {key: getattr(packages, key) for key in ("pip", "requirements", "project", "pins")}
         variables = {"UV_DEFAULT_INDEX": f"{url}/default", "ORCH_PYTHON_CACHE": root.parent / "a cache", **dict(env)}
         task = launch({**plan, "script": ["-c", code]}, local, variables)
-        output, errors = task.communicate(timeout=120)
-        messages = "".join(f"warning: {text}\n" for text in packages.warnings) + errors
+        output, messages = task.communicate(timeout=120)
         print(messages)
         return None if task.returncode else output.strip(), messages
 
@@ -138,8 +139,8 @@ def test_a_poetry_project_without_a_lock(root, url, run, case):
     standard, dependencies, settings, expected = CASES[case]
     write_project(root, url, dependencies, standard)
     output, messages = run(project=".", **settings)
-    assert output == expected
-    assert ("warning" in messages) == (case == "supplemental")
+    assert output == (None if case == "supplemental" else expected)
+    assert "warning" not in messages and ("poetry lock" in messages) == (case == "supplemental")
 
 
 @pytest.mark.extended
@@ -203,19 +204,16 @@ def test_an_extra_may_name_another_extra_as_with_pip(root, url, run):
     assert run(project=".", extras=["b"])[0] == "lib 1.0 main"
 
 
-def test_a_stale_poetry_lock_keeps_its_other_versions(root, url, run):
-    write_project(root, url, 'top = "*"')
-    write(root, {"poetry.lock": lock_entry(root, url, "main")})
-    output, messages = run(project=".")
-    assert output == "lib 1.0 main, top 1.0 main"
-    assert "poetry.lock does not decide the version of top" in messages
-
-
-def test_an_extra_that_the_lock_lacks_does_not_unlock_its_package(root, url, run):
-    write_project(root, url, 'lib = {version = "*", extras = ["toml"]}')
-    write(root, {"poetry.lock": lock_entry(root, url, "main", 'extras.toml = ["aux"]')})
-    output, messages = run(project=".")
-    assert output == "lib 1.0 main" and "does not decide the version of aux," in messages
+@cases(
+    "dependency, keys, name",
+    a_package=('top = "*"', 'groups = ["main"]', "top"),
+    what_an_extra_needs=('lib = {version = "*", extras = ["toml"]}', 'extras.toml = ["aux"]', "aux"),
+)
+def test_a_poetry_lock_is_rejected_if_it_lacks(root, url, run, dependency, keys, name):
+    write_project(root, url, dependency)
+    write(root, {"poetry.lock": lock_entry(root, url, "main", keys)})
+    with pytest.raises(BadRequest, match=f"does not decide the version of {name}: run `poetry lock`"):
+        run(project=".")
 
 
 def test_pyproject_chooses_among_the_entries_of_poetry_1(root, url, run):
@@ -241,23 +239,14 @@ def test_a_lock_of_another_repository_is_stale(root, url, keys, is_locked):
     write_project(root, url, f"lib = {{{keys}}}")
     source = 'type = "git", url = "git@localhost:team/lib.git", reference = "HEAD", resolved_reference = "abc"'
     write(root, {"poetry.lock": f'[[package]]\nname="lib"\nversion="1.0"\ngroups=["main"]\nsource={{{source}}}'})
-    packages = packages_of(root, {"project": "."}, None, {})
-    assert packages.pins["poetry"]["packages"][0]["url"].endswith("@abc") == is_locked
-    assert bool(packages.warnings) != is_locked
+    with nullcontext() if is_locked else pytest.raises(BadRequest, match="does not decide the version of lib"):
+        assert packages_of(root, {"project": "."}, None, {}).pins["poetry"]["packages"][0]["url"].endswith("@abc")
 
 
-def test_an_empty_poetry_lock_is_named(root, url):
-    write_project(root, url, 'lib = "*"')
-    write(root, {"poetry.lock": ""})
-    [warning] = packages_of(root, {"project": "."}, None, {}).warnings
-    assert "poetry.lock is empty" in warning
-
-
-def test_uv_settings_beside_a_poetry_lock_are_named(root, url):
+def test_uvs_settings_do_not_change_what_a_poetry_lock_installs(root, url, run):
     write_project(root, url, 'lib = "*"\n[tool.uv]\nexclude-dependencies = ["lib"]')
     write(root, {"poetry.lock": lock_entry(root, url, "main")})
-    [warning] = packages_of(root, {"project": "."}, None, {}).warnings
-    assert warning.endswith("uv settings: exclude-dependencies")
+    assert run(project=".")[0] == "lib 1.0 main"
 
 
 @pytest.mark.parametrize("has_program", [True, False])
@@ -271,12 +260,13 @@ def test_the_package_uv_need_not_have_its_program_on_the_path(tmp_path, monkeypa
     assert (version("uv") if has_program else "99.0") in subprocess.check_output([_uv(tmp_path), "-V"], text=True)
 
 
-def test_what_only_poetry_could_honour_is_named(root, url):
+def test_what_only_poetry_could_honour_is_rejected(root, url):
     write_project(root, url, 'lib = "1.0 || 3.0"\ntop = {version = "*", allow-prereleases = true}')
     write(root, {"poetry.toml": 'installer.no-binary = ["lib"]\nvirtualenvs.in-project = true'})
-    gaps, prereleases, settings = packages_of(root, {"project": "."}, None, {}).warnings
-    assert "1.0 || 3.0" in gaps and "allow-prereleases of top" in prereleases
-    assert settings.endswith("ignores installer in poetry.toml")
+    with pytest.raises(
+        BadRequest, match=r"1\.0 \|\| 3\.0.*allow-prereleases of top.*installer\.no-binary in poetry\.toml"
+    ):
+        packages_of(root, {"project": "."}, None, {})
     write_project(root, url, 'lib = {version = "*", source = "absent"}')
     with pytest.raises(BadRequest, match='lib names the source "absent"'):
         packages_of(root, {"project": "."}, None, {})
@@ -301,7 +291,7 @@ def test_a_hashed_package_is_installed_although_the_node_has_its_version(root, r
     assert run("import click; print(click.V)", requirements=name)[0] == f"{number} locked"
     spoil_hashes(root / name)
     output, messages = run(requirements=name)
-    assert output is None and "Hash mismatch" in messages
+    assert output is None and re.search("Hash mismatch|DO NOT MATCH THE HASHES", messages)
 
 
 @pytest.mark.parametrize("source", ['index = "main"', f'path = "vendor/{WHEEL}"'])
@@ -319,34 +309,10 @@ def test_uv_lock_decides_the_source_and_the_hash(root, url, run, source):
 @pytest.mark.parametrize("name", [*UNREAD_LOCKS, "pylock.gpu.toml"])
 def test_a_lock_that_is_not_installed_is_named(root, name):
     write(root, {name: "", "pyproject.toml": '[project]\nname = "app"\nversion = "1"\n'})
-    for settings in ({}, {"project": "."}):
-        [warning] = RunEnvironment(
-            root, settings, {"command": ["true"]}, settings.get("env", {}), uploads_directory=True
-        ).packages.warnings
-        assert name in warning
+    [warning] = RunEnvironment(root, {}, {"command": ["true"]}, {}, uploads_directory=True).warnings
+    assert name in warning
+    with pytest.raises(BadRequest, match=f"would not get the versions in .*{name}"):
+        packages_of(root, {"project": "."}, None, {})
     if name in UNREAD_LOCKS:
         with pytest.raises(BadRequest, match=f"a run cannot install {name}"):
             packages_of(root, {"requirements": name}, None, {})
-
-
-@pytest.mark.parametrize(
-    ("entry", "requirements", "is_named"),
-    [
-        ("jaxlib=0.4.30=cuda12*", ["jaxlib==0.4.30.*"], True),
-        ("jaxlib=*=*cuda*", ["jaxlib"], True),
-        ("numpy >=1.2 mkl_0", ["numpy>=1.2"], True),
-        ("numpy >= 1.2", ["numpy>=1.2"], False),
-        ("numpy=1.2=*", ["numpy==1.2.*"], False),
-        ("numpy[build=mkl]", [], True),
-        ("pytorch-cpu", ["torch"], True),
-        ("python=3.13=*_cp313t", [], True),
-        ("sel(linux): numpy", ["numpy ; sys_platform == 'linux'"], False),
-        ("sel(win): numpy", [], False),
-        ("sel(other): numpy", [], True),
-    ],
-)
-def test_condas_builds_and_selectors_are_honoured_or_named(root, entry, requirements, is_named):
-    write(root, {conda.FILES[0]: f"dependencies:\n- {entry}\n"})
-    packages = packages_of(root, {"requirements": conda.FILES[0]}, None, {})
-    assert packages.pip == requirements
-    assert [entry in warning for warning in packages.warnings] == [True] * is_named

@@ -28,14 +28,16 @@ def test_an_installer_uses_the_nodes_cache_and_only_the_target(local, variables_
     variables = variables_of()
     assert "VIRTUAL_ENV" not in variables
     assert variables["UV_PROJECT_ENVIRONMENT"] == str(local / "cache/key")
-    assert (variables["UV_CACHE_DIR"], variables["UV_PYTHON_DOWNLOADS"]) == (str(local / "cache/uv-2"), "never")
+    assert os.path.realpath(f"{variables['UV_CACHE_DIR']}/archive-v0") == str(local / "cache/uv-2/archive-v0")
+    assert variables["UV_PYTHON_DOWNLOADS"] == "never"
+    assert not [name for name in variables if name.startswith(("NOMAD_", "ORCH_"))]
     assert variables["UV_CONCURRENT_INSTALLS"] == "1"
 
 
 def test_the_runs_own_variables_win(variables_of):
     own = {"UV_CONCURRENT_INSTALLS": "9", "UV_PYTHON_DOWNLOADS": "auto", "UV_INDEX_A_USERNAME": "own"}
     os.environ |= own
-    variables = variables_of(logins={"UV_INDEX_A_USERNAME": "user", "UV_INDEX_A_PASSWORD": "word"})
+    variables = variables_of(logins={"UV_INDEX_A_PASSWORD": "word"})
     assert variables.items() >= {**own, "UV_INDEX_A_PASSWORD": "word"}.items()
 
 

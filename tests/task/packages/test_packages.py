@@ -1,7 +1,6 @@
 """Which environment a plan gets, and what the real uv installs there from a directory of wheels."""
 
 import hashlib
-import itertools
 import os
 import shutil
 import subprocess
@@ -15,13 +14,14 @@ from uv import find_uv_bin
 from orch.task import environment
 from orch.task.environment import RELEASE_VARIABLE
 from orch.task.packages import installation as packages
-from orch.task.packages import layers
+from orch.task.packages import pip_install
 from orch.task.packages.environment_cache import path_of
 from orch.task.packages.layers import Base
 from orch.task.packages.package_reset import RECORD, PackageReset
 from tests.support.cases import cases
 from tests.support.packages import launch, make_wheel
 from tests.support.projects import package, write
+from tests.task.packages.node import installed, printed
 
 KIT = {"name": "kit", "marker": "", "version": ">=1"}
 OWN = {"name": "own", "marker": "", "path": "own", "subdirectory": ""}
@@ -34,50 +34,12 @@ def poetry(*listed, **fields):
     return {"pins": {"poetry": {**defaults, "packages": list(listed), **fields}}}
 
 
-class Node:
-    """Starts tasks with a copy of `upload`. The node's Python has the packages in `site`."""
-
-    def __init__(self, root):
-        self.root = root
-        self.upload = root / "upload"
-        self.site = root / "site-packages"
-        self.cache = root / "cache"
-        self.wheels = root / "wheels"
-        self._numbers = itertools.count()
-        self.upload.mkdir()
-        make_wheel(self.wheels, "kit", "1.0")
-
-    def start(self, plan, *, is_restart=False):
-        """The task's environment."""
-        if not is_restart:
-            self.local = self.root / f"task-{next(self._numbers)}"
-            shutil.copytree(self.upload, self.local / "code")
-        os.chdir(self.local / "code")
-        os.environ.pop("UV_LINK_MODE", None)
-        os.environ["ORCH_PYTHON_CACHE"] = str(self.cache)
-        return packages.prepare(plan, sys.executable, self.local)
-
-    def preinstall(self, name, version):
-        metadata = f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n"
-        write(self.site, {f"{name}-{version}.dist-info/METADATA": metadata, f"{name}.py": "V = 'preinstalled'"})
-
-
 @pytest.fixture
-def node(local, tmp_path, monkeypatch):
-    made = Node(tmp_path)
-    os.environ |= {"ORCH_UV": find_uv_bin(), "UV_OFFLINE": "1", "UV_FIND_LINKS": str(made.wheels)}
-    base = Base(sys.executable, sys.version, [str(made.site)], str(tmp_path / "scripts"))
-    monkeypatch.setattr(Base, "of", lambda python: base)
-    return made
-
-
-def installed(path):
-    found = layers.distributions([layers.site_packages(path)])
-    return {name: layers.version_of(distribution) for name, distribution in found.items()}
-
-
-def printed(*command):
-    return subprocess.check_output(command, text=True).strip()
+def node(node):
+    """A run that sets uv's variables gets uv for all its packages."""
+    del os.environ["PIP_NO_INDEX"], os.environ["PIP_FIND_LINKS"]
+    os.environ |= {"UV_OFFLINE": "1", "UV_FIND_LINKS": str(node.wheels)}
+    return node
 
 
 def begin_release():
@@ -111,6 +73,10 @@ def chosen(node, monkeypatch):
     return chosen
 
 
+def inline(**fields):
+    return {"pins": {"inline": {"path": "train.py", "metadata": "", "files": ["own"], "can_change": False, **fields}}}
+
+
 PIP = {"pip": ["a", "./own"], "requirements": ["first.txt"]}
 POETRY = poetry(KIT, OWN)
 FILES = {"first.txt": "-r second.txt", "second.txt": "b", "own/a.py": "", "member/pyproject.toml": "", "train.py": ""}
@@ -119,12 +85,14 @@ FILES = {"first.txt": "-r second.txt", "second.txt": "b", "own/a.py": "", "membe
 @cases(
     "first, second, changes, is_reused",
     program=(PIP, PIP, {"train.py": "new"}, True),
-    order_of_packages=(PIP, {**PIP, "pip": ["./own", "a"]}, {}, True),
+    order_of_packages=(PIP, {**PIP, "pip": ["./own", "a"]}, {}, False),
     other_variable=(PIP, PIP, {"$RATE": "1"}, True),
     pyproject_without_uv_settings=(PIP, PIP, {"pyproject.toml": "[tool.ruff]"}, True),
     package=(PIP, {**PIP, "pip": ["a==2", "./own"]}, {}, False),
-    inline_metadata=(PIP, {**PIP, "pins": {"inline": ["c"]}}, {}, False),
-    package_beside_inline_metadata=({"pins": {"inline": ["c"]}}, {"pins": {"inline": ["c"]}, "pip": ["a"]}, {}, False),
+    code_of_a_script=(inline(), inline(), {"train.py": "new"}, True),
+    inline_metadata=(inline(), inline(metadata="other"), {}, False),
+    source_of_a_script=(inline(), inline(), {"own/a.py": "new"}, False),
+    pip_conf=(PIP, PIP, {"../task/local/home/.config/pip/pip.conf": "[global]\nindex-url = a"}, False),
     requirements_file=(PIP, PIP, {"first.txt": "-r second.txt\nc"}, False),
     included_file=(PIP, PIP, {"second.txt": "c"}, False),
     constraints_into_requirements=(
@@ -150,7 +118,6 @@ FILES = {"first.txt": "-r second.txt", "second.txt": "b", "own/a.py": "", "membe
     hash_of_a_poetry_project=(POETRY, poetry(KIT, OWN, constraints=[{**KIT, "hashes": ["1"]}]), {}, False),
     local_package_of_a_poetry_project=(POETRY, POETRY, {"own/a.py": "new"}, False),
     variable_of_a_poetry_project=(POETRY, POETRY, {"$UV_PRERELEASE": "allow"}, False),
-    uv_toml_of_a_poetry_project=(POETRY, POETRY, {"uv.toml": ""}, False),
 )
 def test_reuse_of_an_environment_after_a_change_of(node, chosen, first, second, changes, is_reused):
     write(node.upload, FILES)
@@ -212,7 +179,7 @@ def test_tasks_get_private_copies_of_one_installation(node, tmp_path, capfd):
     first, second = (node.start({"pip": ["kit==1.0", "big"]}) for _ in range(2))
     assert first != second and first.parent == second.parent != node.cache
     assert installed(first) == {"kit": "1.0"}
-    assert list(first.rglob("kit/__pycache__/*.pyc")) and (layers.site_packages(first) / "pip.py").exists()
+    assert list(first.rglob("kit/__pycache__/*.pyc")) and (first / "bin/pip").exists()
     assert printed(second / "bin/launcher") == "preinstalled 1.0"
     assert os.environ["UV_LINK_MODE"] == "copy" and not (node.local / RECORD).exists()
     errors = capfd.readouterr().err
@@ -231,14 +198,14 @@ def test_a_hashed_package_is_installed_although_the_node_has_its_version(node, c
     assert "replace the preinstalled" not in capfd.readouterr().err
 
 
-@pytest.mark.parametrize("is_hashed", [False, True])
-def test_without_uv_pip_installs_and_passes_over_the_node_only_for_hashes(node, monkeypatch, is_hashed):
-    commands = []
+@pytest.mark.slow
+def test_without_uv_pip_installs_a_hashed_package_although_the_node_has_its_version(node, monkeypatch):
     monkeypatch.setattr(environment, "uv", lambda: None)
-    monkeypatch.setattr(packages, "install", lambda what, command, target: commands.append(command[1:]))
-    write(node.upload, {"a.txt": "kit==1.0" + " --hash=sha256:1" * is_hashed})
-    node.start({"requirements": ["a.txt"]})
-    assert commands == [["-m", "pip", "install", *["--ignore-installed"] * is_hashed, "-r", "a.txt", "--"]]
+    del os.environ["UV_OFFLINE"], os.environ["UV_FIND_LINKS"]
+    node.preinstall("kit", "1.0")
+    digest = hashlib.sha256(make_wheel(node.upload / "wheels", "kit", "1.0").read_bytes()).hexdigest()
+    write(node.upload, {"a.txt": f"--no-index -f wheels\nkit==1.0 --hash=sha256:{digest}"})
+    assert installed(node.start({"requirements": ["a.txt"]})) == {"kit": "1.0"}
 
 
 def test_uv_is_found_through_its_package(node, monkeypatch):
@@ -249,19 +216,32 @@ def test_uv_is_found_through_its_package(node, monkeypatch):
 def test_a_pylock_is_never_left_to_pip(node, monkeypatch):
     programs = []
     monkeypatch.setattr(environment, "uv", lambda: None)
-    monkeypatch.setattr(packages, "install", lambda what, command, target: programs.append(Path(command[0]).name))
+    monkeypatch.setattr(pip_install, "install", lambda what, command, *_: programs.append(Path(command[0]).name))
+    del os.environ["UV_OFFLINE"], os.environ["UV_FIND_LINKS"]
     write(node.upload, {"pylock.toml": ""})
     node.start({"requirements": ["pylock.toml"]})
     assert programs == ["uv"]
 
 
-def test_only_a_run_starts_without_the_dependencies_of_its_inline_metadata(node, api, capfd):
-    plan = {"pip": ["kit"], "pins": {"inline": ["missing"]}}
-    assert installed(node.start(plan)) == {"kit": "1.0"}
-    assert "starts without the dependencies in the script's inline metadata" in capfd.readouterr().err
-    begin_release()
-    with pytest.raises(SystemExit, match="could not install kit missing"):
-        node.start(plan)
+def write_script(node, *lines):
+    write(node.upload, {"tools/s.py": "\n".join(f"# {line}" for line in ("/// script", *lines, "///"))})
+    return "tools/s.py"
+
+
+def test_a_script_whose_dependencies_cannot_be_installed_does_not_get_the_nodes(node):
+    node.preinstall("big", "5.0")
+    with pytest.raises(SystemExit, match=r"could not install the dependencies of s\.py"):
+        node.run(write_script(node, 'dependencies = ["big"]'))
+
+
+def test_a_script_gets_its_sources_and_its_lock(node):
+    make_wheel(node.wheels, "own", "9.0")
+    wheel = make_wheel(node.upload / "vendor", "own", "1.0", needs=["kit"])
+    script = write_script(node, 'dependencies = ["own"]', f'tool.uv.sources.own.path = "../vendor/{wheel.name}"')
+    subprocess.run([find_uv_bin(), "lock", "-q", "-p", sys.executable, "--script", script], cwd=node.upload, check=True)
+    make_wheel(node.wheels, "kit", "2.0")
+    assert node.plan(script)["pins"]["inline"]["files"] == [f"vendor/{wheel.name}", "tools/s.py.lock"]
+    assert installed(node.run(script)) == {"own": "1.0", "kit": "1.0"}
 
 
 def test_a_cache_that_cannot_be_written_ends_the_task_with_the_reason(node):
@@ -311,21 +291,21 @@ def test_a_stale_lock_fails_the_run_unless_the_upload_may_lack_members_of_its_wo
     assert installed(node.start({**PROJECT, "pins": {"place": "app", "workspace": "."}})) == {"kit": "1.0"}
 
 
-def test_a_project_without_a_lock_that_cannot_be_resolved_gets_advice_for_the_users_directory(node):
-    write(node.upload, {"app/pyproject.toml": PYPROJECT.replace("kit", "missing")})
-    with pytest.raises(SystemExit, match=r"replace -project with `-pip \.`"):
-        node.start({"project": "app", "directory": "app"})
+IMPOSSIBLE = 'optional-dependencies.old = ["missing"]\n'
 
 
-@cases(
-    "project, directory, flags",
-    top=(".", "", "-pip ."),
-    below=("libs/app", "libs", "-pip ./app"),
-    above=(".", "a/b", "-root ../.. -pip ../.."),
-    beside=("app", "a", "-root .. -pip ../app"),
-)
-def test_flags_of_pip_for_a_project_that_lies(project, directory, flags):
-    assert packages.pip_flags(project, directory) == flags
+def test_only_a_selected_extra_can_fail_a_project_without_a_lock(node):
+    make_wheel(node.wheels, "lint", "1.0")
+    package(node.upload / "app", "app", "import own", ["own"])
+    package(node.upload / "own", "own", "import kit", ["kit"])
+    path = node.upload / "app/pyproject.toml"
+    more = "[dependency-groups]\ndev = ['lint']\n[tool.uv.sources]\nown = {path = '../own', editable = true}"
+    path.write_text(path.read_text().replace("[build-system]", f"{IMPOSSIBLE}[build-system]") + more)
+    for _ in range(2):
+        show = "import app, lint; print(app.own.__file__)"
+        assert printed(node.run(project="app") / "bin/python", "-c", show) == f"{node.local}/code/own/src/own.py"
+    with pytest.raises(SystemExit, match="could not install only the selected dependencies"):
+        node.run(project="app", extras=["old"])
 
 
 def test_a_locked_poetry_project_and_its_editable_packages_are_installed_for_each_task(node):
@@ -345,25 +325,25 @@ def test_an_unlocked_editable_package_brings_its_dependencies_and_an_application
     assert installed(node.start(poetry(EDITABLE))).keys() == {"own", "kit"}
 
 
-def test_only_a_poetry_project_itself_may_fail_to_install(node, capfd):
-    node.start(poetry(is_package=True))
-    assert "The run starts with only the dependencies" in capfd.readouterr().err
-    with pytest.raises(SystemExit, match="could not install the project"):
+def test_a_poetry_project_that_cannot_be_installed_fails_the_run(node):
+    with pytest.raises(SystemExit, match="set `package-mode = false`"):
+        node.start(poetry(is_package=True))
+    with pytest.raises(SystemExit, match=r"could not install the project: .* above$"):
         node.start(poetry(EDITABLE, is_complete=True))
 
 
-def test_a_reused_poetry_environment_repeats_its_warning(node, capfd):
-    node.start(poetry())
-    [mark] = node.cache.glob("*/.complete")
-    write(mark.parent, {"poetry/warning": "supplemental"})
-    node.start(poetry())
-    assert "warning: supplemental" in capfd.readouterr().err
-
-
-@cases("plan", packages={"pip": ["kit", "big"]}, project=PROJECT, poetry_project=poetry(KIT))
+@cases(
+    "plan",
+    packages={"pip": ["kit", "big"]},
+    project=PROJECT,
+    selection={"project": "old"},
+    script=inline(),
+    poetry_project=poetry(KIT),
+)
 def test_a_replica_on_another_node_gets_the_first_replicas_versions_of(node, api, plan):
     begin_release()
-    write(node.upload, {"pyproject.toml": PYPROJECT})
+    write(node.upload, {"pyproject.toml": PYPROJECT, "old/pyproject.toml": PYPROJECT + IMPOSSIBLE})
+    write(node.upload, {"train.py": '# /// script\n# dependencies = ["kit"]\n# ///'})
     node.preinstall("big", "5.0")
     node.start(plan)
     for name, version in (("kit", "2.0"), ("big", "5.0"), ("big", "6.0")):
@@ -379,7 +359,9 @@ def test_a_replica_on_another_node_gets_the_first_replicas_versions_of(node, api
 def test_a_missing_uv_is_installed_as_a_tool_that_no_release_pins(node, chosen, monkeypatch):
     monkeypatch.setattr(environment, "uv", lambda: None)
     monkeypatch.setattr(packages, "sys", SimpleNamespace(executable=shutil.which("false")))
-    tool = chosen({"pip": ["--ignore-installed", "uv"]})
+    monkeypatch.setattr(Base, "of", lambda python: Base(python, sys.version, [], ""))
+    tool = chosen(PROJECT)
+    assert not tool[1]
     begin_release()
     assert chosen(PROJECT) == tool
 

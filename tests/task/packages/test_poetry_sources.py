@@ -9,7 +9,7 @@ import pytest
 
 from orch.task.packages import poetry_sources
 from orch.task.packages.installer import InstallFailed
-from orch.task.packages.poetry_sources import install_packages, repeat_warning, requirement, write_project
+from orch.task.packages.poetry_sources import install_packages, requirement, write_project
 from tests.support.cases import cases
 
 
@@ -137,25 +137,11 @@ def test_uv_gets_the_hashes_the_options_and_the_logins(local, uv):
 MORE = {**WITH_GPU, "more": "supplemental"}
 
 
-@pytest.mark.parametrize("failures", [0, 1])
-def test_supplemental_sources_are_the_last_resort_and_each_run_is_warned(local, uv, capsys, failures):
-    uv.failures = failures
-    install_packages(project(MORE), [package()], "uv", local)
-    assert [attempt.searched for attempt in uv.attempts] == [["main"], ["main", "more"]][: failures + 1]
-    repeat_warning(local)
-    assert capsys.readouterr().err.count("the sources more were searched for all packages") == failures
-
-
-def test_a_supplemental_source_does_not_replace_pypi(local, uv):
+def test_only_a_lock_takes_packages_from_a_supplemental_source(local, uv):
     uv.failures = 1
-    install_packages(project({"more": "supplemental"}), [package()], "uv", local)
-    assert "--default-index" not in uv.attempts[1].options
-
-
-def test_a_project_that_makes_pypi_supplemental_is_tried_twice(local, uv):
-    uv.failures = 1
-    install_packages(project({"pypi": "supplemental"}), [package()], "uv", local)
-    assert len(uv.attempts) == 2
+    with pytest.raises(InstallFailed, match="supplemental sources more: run `poetry lock`"):
+        install_packages(project(MORE), [package()], "uv", local)
+    assert [attempt.searched for attempt in uv.attempts] == [["main"]]
 
 
 @cases("described", lock=project(MORE, is_complete=True), no_supplemental_source=project(WITH_GPU))

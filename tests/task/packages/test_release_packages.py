@@ -102,19 +102,23 @@ def checkout(revision):
 
 
 @cases(
-    "origin, is_pinned, warns",
-    index=(None, True, False),
-    archive=({"archive_info": {}}, False, False),
-    commit=(checkout("abc"), False, False),
-    branch=(checkout("main"), False, True),
+    "origin, is_pinned",
+    index=(None, True),
+    archive=({"archive_info": {}}, False),
+    commit=(checkout("abc"), False),
 )
-def test_resolution_of_a_package_from(tmp_path, capsys, origin, is_pinned, warns):
+def test_resolution_of_a_package_from(tmp_path, origin, is_pinned):
     info = "own/lib/python3/site-packages/My_Kit-2.0.dist-info"
     write(tmp_path, {f"{info}/METADATA": "", **({f"{info}/direct_url.json": json.dumps(origin)} if origin else {})})
     write(tmp_path / "node", {"my_kit-1.0.dist-info/METADATA": "", "torch-2.6+cu.dist-info/direct_url.json": "{}"})
     _, *lines = constraints_of(tmp_path / "own", [str(tmp_path / "node")]).splitlines()
     assert lines == ["my-kit==2.0"] * is_pinned + ["torch==2.6+cu"]
-    assert ("another commit of my-kit: end its URL with @abc" in capsys.readouterr().err) == warns
+
+
+def test_a_release_cannot_follow_a_branch(tmp_path):
+    write(tmp_path, {"lib/python3/site-packages/kit-2.0.dist-info/direct_url.json": json.dumps(checkout("main"))})
+    with pytest.raises(InstallFailed, match="different commits of kit: end its URL with @abc"):
+        constraints_of(tmp_path)
 
 
 def test_the_path_of_the_constraints_has_no_space(tmp_path):

@@ -23,3 +23,19 @@ def test_paths_of_a_pylock_with_a(tmp_path, entry, paths, can_change):
 def test_hashed_requirements_have_normalized_names(tmp_path):
     lines = ["My_Kit.core[a]==1 --hash=sha256:1", "other==1"]
     assert Sources(tmp_path, lines, {}).hashed == {"my-kit-core"}
+
+
+@cases(
+    "line, is_plain",
+    versions=("My.Kit[a, b] >=1.0, <2 ; python_version >= '3.9' and (os_name == 'posix')", True),
+    a_hash=("kit==1 --hash=sha256:ab", True),
+    an_option=("--pre", False),
+    an_option_after_the_name=("kit==1 --pre", False),
+    a_link=("kit @ https://localhost/kit.zip", False),
+    an_archive=("kit.zip", False),
+    a_variable=("kit==${VERSION}", False),
+    a_marker_that_compares_text=("kit; platform_release >= '5'", False),
+    a_missing_file=("-r absent.txt", False),
+)
+def test_whether_pip_and_uv_read_a_line_alike_with(tmp_path, line, is_plain):
+    assert Sources(tmp_path, [line], {"VERSION": "1"}).is_plain == is_plain

@@ -1,4 +1,4 @@
-"""A conda environment file as requirements for uv: its Python, its pip section, and its well-known packages."""
+"""Reads a conda environment file. py-rattler checks its specs here, and solves them on the node."""
 
 from __future__ import annotations
 
@@ -6,61 +6,22 @@ import os
 import re
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Any, Final
 
 from orch.model.errors import BadRequest
-from orch.sdk.launch.pins.documents import items, normalized, text_of, texts
-from orch.task.packages.requirements import lines_relative_to
-from orch.task.packages.versions import is_specifier
+from orch.sdk.launch.pins.documents import Table, text_of
+from orch.sdk.launch.pins.python import PythonPin, releases
+from orch.task.packages.pins import CondaEnvironment
+from orch.task.packages.versions import allows, shown
 
 FILES: Final = ("environment.yml", "environment.yaml")
 SUFFIXES: Final = (".yml", ".yaml")
-_SAME_NAME: Final = """
-    absl-py accelerate albumentations astropy biopython black bokeh boto3 catboost click cloudpickle cython dask
-    datasets diffusers dill einops fastai fastapi flake8 flask flax fsspec ftfy gensim gradio gym gymnasium h5py
-    huggingface-hub hydra-core imageio imageio-ffmpeg ipykernel ipython ipywidgets jax jaxlib jinja2 joblib jupyter
-    jupyterlab keras kornia librosa lightgbm lightning lxml matplotlib mlflow mypy netcdf4 networkx ninja nltk notebook
-    numba numpy omegaconf onnx onnxruntime openpyxl optax optuna packaging pandas peft pillow pip plotly polars protobuf
-    psutil pyarrow pydantic pytest python-dateutil python-dotenv pytorch-lightning pytz pyyaml rdkit regex requests rich
-    ruff safetensors scikit-image scikit-learn scipy seaborn sentencepiece setuptools shapely six spacy sqlalchemy
-    statsmodels streamlit sympy tabulate tensorboard tensorboardx tensorflow termcolor timm tokenizers toml torchaudio
-    torchmetrics torchtext torchvision tqdm transformers typer typing-extensions wandb wheel xarray xgboost yacs zarr
-"""
-_ON_PYPI: Final = {
-    **{name: name for name in _SAME_NAME.split()},
-    "matplotlib-base": "matplotlib",
-    "msgpack-python": "msgpack",
-    "opencv": "opencv-python-headless",
-    "py-opencv": "opencv-python-headless",
-    "py-xgboost": "xgboost",
-    "pytables": "tables",
-    "pytorch": "torch",
-    "pytorch-cpu": "torch",
-    "pytorch-gpu": "torch",
-}
-"""Any other name may be a library in C, or belong to an unrelated package on PyPI."""
-_MATCH_SPEC: Final = re.compile(r"(?:\S+::)?([\w.-]+)\s*(.*)")
-_BUILD: Final = re.compile(r"(.*[\w*])(?:=|\s+)([\w*][\w.*+]*)")
-_SELECTORS: Final = {
-    "sel(linux)": "sys_platform == 'linux'",
-    "sel(osx)": "sys_platform == 'darwin'",
-    "sel(unix)": "",
-}
-"""No node of Windows has the `python` driver."""
-
-
-class CondaEnvironment(NamedTuple):
-    python: str
-    """A specifier; empty for any version."""
-    requirements: list[str]
-    skipped: list[str]
-    """What only conda could install or set."""
-    builds: list[str]
-    """The entries that are installed without their build string, their variant or their channel."""
+DEFAULT_CHANNEL: Final = "conda-forge"
+_KEYS: Final = ("channels", "dependencies", "variables", "name", "prefix", "description", "platforms", "category")
 
 
 def read(path: Path, root: Path) -> CondaEnvironment:
-    """Paths in the requirements are relative to `root`. Raises: BadRequest."""
+    """Raises: BadRequest."""
     import yaml
 
     try:
@@ -69,51 +30,77 @@ def read(path: Path, root: Path) -> CondaEnvironment:
         raise BadRequest(f"cannot read {path}: {error}") from None
     if not isinstance(document, dict) or not isinstance(document.get("dependencies"), list):
         raise BadRequest(f"{path} is not a conda environment: it has no list `dependencies`")
-    pip = [line for entry in items(document, "dependencies") for line in texts(entry, "pip")]
-    from_pip = {normalized(line) for line in pip}
-    python = ""
-    requirements = []
-    skipped = [f"the variable {name}" for name in document.get("variables") or ()]
-    builds = []
-    for entry, selector in _entries(items(document, "dependencies")):
-        parts = _MATCH_SPEC.fullmatch(entry.strip())
-        name = normalized(parts[1]) if parts else ""
-        version = parts[2] if parts else ""
-        version, build = split.groups() if (split := _BUILD.fullmatch(version)) else (version, "*")
-        specifier = _specifier(version)
-        marker = _SELECTORS.get(selector) if selector else ""
-        if specifier is None or marker is None or not (name in _ON_PYPI or (name == "python" and not marker)):
-            skipped.append(f"{selector}: {entry}" if selector else entry)
+    if unknown := [key for key in document if key not in _KEYS]:
+        raise BadRequest(f"{path} has the key `{unknown[0]}`, which conda does not know; it knows {', '.join(_KEYS)}")
+    specs = list(_specs(document["dependencies"], path))
+    sections = [entry for entry in document["dependencies"] if isinstance(entry, dict)]
+    pip = [line for section in sections for line in _texts(section, "pip", path)]
+    names = [_parse(spec, path).name.normalized for spec in specs]
+    if pip and "pip" not in names:
+        specs.append("pip")
+    channels = [name for name in _texts(document, "channels", path) if name != "nodefaults"] or [DEFAULT_CHANNEL]
+    channels += [spec.rpartition("::")[0] for spec in specs if "::" in spec]
+    variables = document.get("variables") or {}
+    if not isinstance(variables, dict) or not all(_is_variable(*pair) for pair in variables.items()):
+        raise BadRequest(f"`variables` in {path} must have lines such as `NAME: value`")
+    return {
+        "file": Path(os.path.relpath(path, root)).as_posix(),
+        "directory": Path(os.path.relpath(path.parent, root)).as_posix(),
+        "channels": list(dict.fromkeys(channels)),
+        "specs": specs,
+        "pip": pip,
+        "variables": variables,
+    }
+
+
+def require_python(pin: PythonPin, *, into: CondaEnvironment) -> None:
+    """Raises: BadRequest if the file pins another version."""
+    from rattler import Version, VersionSpec
+
+    for text in into["specs"]:
+        spec = _parse(text, Path(into["file"]))
+        if spec.name.normalized == "python" and spec.version:
+            wanted = VersionSpec(spec.version)
+            if not any(allows(pin.specifier, number) and wanted.matches(Version(number)) for number in releases()):
+                raise BadRequest(
+                    f"{pin.source} needs Python {shown(pin.specifier)}, but {into['file']} asks for {text}: use a "
+                    "version that meets both"
+                )
+    into["specs"].append("python " + re.sub(r"==(?=[\d.]+\*)", "", pin.specifier.replace(" ", "")))
+
+
+def _is_variable(name: str, value: object) -> bool:
+    return isinstance(value, str) and bool(name) and "=" not in name and "\0" not in name + value
+
+
+def _texts(table: Table, key: str, path: Path) -> list[str]:
+    entries = table.get(key) or []
+    if not isinstance(entries, list) or not all(isinstance(entry, str) for entry in entries):
+        raise BadRequest(f"`{key}` in {path} must be a list with a line of text in each entry")
+    return [entry.strip() for entry in entries if entry.strip()]
+
+
+def _specs(dependencies: list[object], path: Path) -> Iterator[str]:
+    """Mamba's selectors become conditions that the node's solver decides."""
+    for entry in filter(None, dependencies):
+        if isinstance(entry, str):
+            yield entry
             continue
-        if name == "python":
-            python = specifier
-        elif _ON_PYPI[name] in from_pip:  # conda runs pip last, so pip's version stays
-            continue
-        else:
-            requirements.append(_ON_PYPI[name] + specifier + (f" ; {marker}" if marker else ""))
-        if build != "*" or "::" in entry or name in ("pytorch-cpu", "pytorch-gpu"):
-            builds.append(entry)
-    directory = os.path.relpath(path.parent, root).replace(os.sep, "/")
-    return CondaEnvironment(python, [*requirements, *lines_relative_to(directory, pip)], skipped, builds)
+        if not isinstance(entry, dict):
+            raise BadRequest(f"{path} has the list {entry} among its dependencies; indent it below `- pip:`")
+        for key, value in entry.items():
+            selector = re.fullmatch(r"sel\((linux|osx|unix|win)\)", key)
+            if selector:
+                specs = [value] if isinstance(value, str) else _texts(entry, key, path)
+                yield from (f'{spec}[when="__{selector[1]}"]' for spec in specs)
+            elif key != "pip":
+                raise BadRequest(f"{path} has `{key}:` among its dependencies, where conda knows only `pip:`")
 
 
-def _entries(dependencies: list[object]) -> Iterator[tuple[str, str]]:
-    """Each entry apart from the lines of the pip section, with the key that the entry stands under, if any."""
-    for dependency in filter(None, dependencies):
-        if not isinstance(dependency, dict):
-            yield str(dependency), ""
-            continue
-        for key in dependency:
-            for entry in items(dependency, key):
-                if key != "sel(win)" and not (key == "pip" and isinstance(entry, str)):
-                    yield str(entry), key
+def _parse(spec: str, path: Path) -> Any:
+    from rattler import MatchSpec
 
-
-def _specifier(version: str) -> str | None:
-    """conda's `=1.2` as `==1.2.*`. None if Python's packaging has no such form."""
-    if version in ("", "*", "=*"):
-        return ""
-    if exact := re.fullmatch(r"(={0,2})\s*(\d+(?:\.\d+)*)(\.?\*)?", version):
-        is_prefix = exact[1] != "==" or exact[3]
-        return f"=={exact[2]}" + ".*" * bool(is_prefix)
-    return version.replace(" ", "") if is_specifier(version) else None
+    try:
+        return MatchSpec(spec)
+    except Exception as error:  # the library has no common base class for its errors
+        raise BadRequest(f"{path} has the dependency {spec!r}, which conda cannot read: {error}") from None

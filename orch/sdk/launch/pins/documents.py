@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import tomllib
 from collections.abc import Mapping
 from importlib.util import decode_source
@@ -82,8 +81,3 @@ def items(document: object, *keys: str) -> list[object]:
 
 def texts(document: object, *keys: str) -> list[str]:
     return [item for item in items(document, *keys) if isinstance(item, str)]
-
-
-def normalized(requirement: str) -> str:
-    """The name at the start of a requirement, an extra or a group, in the form in which names are compared."""
-    return re.sub(r"[-_.]+", "-", re.split(r"[^\w.-]", requirement.strip())[0]).lower()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import subprocess
@@ -14,14 +15,14 @@ from typing import Final
 from orch.model.errors import BadRequest
 from orch.model.spec.python.run_settings import RunSettings
 from orch.sdk.launch.pins import conda, poetry
-from orch.sdk.launch.pins.documents import Table, inline_metadata, items, load, normalized, table, text, texts
+from orch.sdk.launch.pins.documents import Table, inline_metadata, items, load, table, text, texts
 from orch.sdk.launch.pins.python import PythonPin
 from orch.sdk.launch.pins.workspace import workspace_of
 from orch.sdk.launch.settings.run_inputs import inside
-from orch.sdk.launch.transfers import listed
 from orch.sdk.launch.uploads.project_files import files_of
+from orch.task.packages import pip_settings
 from orch.task.packages.pins import SURROUNDINGS, Pins
-from orch.task.packages.requirements import Sources
+from orch.task.packages.requirements import Sources, normalized
 from orch.task.pasting import shell_word
 from orch.task.user_text import NotText
 
@@ -37,6 +38,8 @@ UNREAD_LOCKS: Final = {
 PYLOCKS: Final = "pylock*.toml"
 _OTHER_TOOLS: Final = ("poetry.source", "poetry.dependencies", "pdm.source", "pdm.resolution", "pixi")
 """The tables below `tool` that choose packages, and that uv does not read."""
+_PIP_INDEXES: Final = ("PIP_INDEX_URL", "PIP_EXTRA_INDEX_URL")
+_UV_INDEXES: Final = ("UV_DEFAULT_INDEX", "UV_INDEX", "UV_INDEX_URL", "UV_EXTRA_INDEX_URL")
 
 
 @dataclass
@@ -55,8 +58,7 @@ class Packages:
     directory: Path | None = None
     """The project's directory, whatever tool the project uses."""
     python: PythonPin | None = None
-    """The Python of a conda environment or of inline metadata."""
-    warnings: list[str] = field(default_factory=list)
+    """The Python of a script's inline metadata."""
 
 
 def packages_of(
@@ -86,7 +88,9 @@ def packages_of(
     for file in files:
         _add_file(inside(root, file, "the requirements file"), into=packages)
     if script is not None:
-        _add_inline(script, into=packages)
+        _add_inline(script, env, into=packages)
+    if "conda" in packages.pins:
+        _add_conda_sources(env, into=packages)
     _add_local_sources(env, directory, into=packages)
     return packages
 
@@ -99,65 +103,117 @@ def _add_file(name: str, *, into: Packages) -> None:
     path = into.root / name
     if not path.is_file():
         raise BadRequest(f"there is no requirements file {path}")
-    if path.name in ("uv.lock", poetry.LOCK):
+    if path.name in ("uv.lock", poetry.LOCK, "pyproject.toml", "setup.py", "setup.cfg"):
         raise BadRequest(f"{name} belongs to a project: use -project {shell_word(Path(name).parent)} or project=")
     if path.name in UNREAD_LOCKS:
         raise BadRequest(f"a run cannot install {name}: {UNREAD_LOCKS[path.name]}")
     if path.suffix not in conda.SUFFIXES:
         into.requirements.append(name)
         return
-    environment = conda.read(path, into.root)
-    into.pip += environment.requirements
-    if environment.python:
-        into.python = PythonPin(environment.python, name)
-    if environment.builds:
-        into.warnings.append(
-            f"a run has no conda, and ignores the build or channel in these entries of {name}: "
-            f"{listed(environment.builds)}. The default build may differ, as in its CUDA support: choose the build in "
-            "the pip section, or use -image"
-        )
-    if environment.skipped:
-        into.warnings.append(
-            f"a run has no conda, and omits these entries of {name}: {listed(environment.skipped)}. Move those "
-            "that are on PyPI to the pip section, or use -image"
-        )
+    if "conda" in into.pins:
+        raise BadRequest(f"a run has one conda environment: merge {name} into {into.pins['conda']['file']}")
+    into.pins["conda"] = conda.read(path, into.root)
 
 
-def _add_inline(script: Path, *, into: Packages) -> None:
-    try:
-        metadata = inline_metadata(script)
-    except BadRequest as error:
-        into.warnings.append(f"{error}; the run ignores the metadata")
-        return
-    if metadata and into.directory is not None:
-        into.warnings.append(f"the run uses the project, and ignores the inline metadata of {script.name}")
-        return
-    if dependencies := texts(metadata, "dependencies"):
-        into.pins["inline"] = dependencies
+def _add_conda_sources(env: Mapping[str, str], *, into: Packages) -> None:
+    environment = into.pins["conda"]
+    if choice := pip_settings.uv_choice(env) if environment["pip"] or into.pip or into.requirements else "":
+        raise BadRequest(f"pip installs into a conda environment, and does not read {choice}: use pip's variables")
+    environment["variables"] = {name: value for name, value in environment["variables"].items() if name not in env}
+    directory = into.root / environment["directory"]
+    channels = [directory / name for name in environment["channels"] if name.startswith(".")]
+    into.paths.append(into.root / environment["file"])
+    into.paths += [into.root / inside(into.root, path, "the channel") for path in channels]
+    _add_sources(directory, environment["pip"], env, into=into)
+
+
+def _add_inline(script: Path, env: Mapping[str, str], *, into: Packages) -> None:
+    metadata = inline_metadata(script)
+    dependencies = texts(metadata, "dependencies")
+    if dependencies != metadata.get("dependencies", []):
+        raise BadRequest(f"`dependencies` in the inline metadata of {script.name} must be a list of strings")
     if specifier := text(metadata, "requires-python"):
         into.python = PythonPin(specifier, script.name)
-    if table(metadata, "tool", "uv") or (metadata and Path(f"{script}.lock").exists()):
-        into.warnings.append(
-            f"the run ignores [tool.uv] in {script.name} and {script.name}.lock; to honour both, write a file with "
-            f"`uv export --script {shell_word(script.name)}`, and pass the file with -requirements"
+    if not dependencies:
+        return
+    if into.directory or into.pip or into.requirements or "conda" in into.pins:
+        raise BadRequest(
+            f"{script.name} names its own packages in its inline metadata: add others with `uv add --script`, or run "
+            f"`python {shell_word(script.name)}` as a command, which ignores the metadata"
         )
+    lock = script.with_name(f"{script.name}.lock")
+    settings = table(metadata, "tool", "uv")
+    if not lock.is_file() and not items(settings, "index"):
+        _check_index_of_uv(env, script.name)
+    sources = [source for name in table(settings, "sources") for source in items(settings, "sources", name)]
+    named = [*(text(source, "path") for source in sources), *texts(settings, "find-links")]
+    named += [text(index, "url") for index in items(settings, "index")]
+    local = [name for name in named if name and ":" not in name and not name.startswith("/")]
+    files = [inside(into.root, script.parent / name, "the source") for name in local]
+    files += [inside(into.root, lock, "the lock")] if lock.is_file() else []
+    direct = Sources(into.root, dependencies, env)
+    is_editable = any(table(source).get("editable") for source in sources)
+    is_remote = direct.can_change or any(text(source, "git") or text(source, "url") for source in sources)
+    into.paths += [into.root / name for name in files]
+    into.pins["inline"] = {
+        "path": Path(os.path.relpath(script, into.root)).as_posix(),
+        "metadata": json.dumps(metadata, default=str),
+        "files": files,
+        "can_change": is_editable or bool(direct.paths) or (is_remote and not lock.is_file()),
+    }
+
+
+def _check_index_of_uv(env: Mapping[str, str], subject: str) -> None:
+    """uv would ask the public index for a private name. Raises: BadRequest."""
+    name = next(filter(env.get, _PIP_INDEXES), "")
+    if name and not any(map(env.get, _UV_INDEXES)):
+        raise BadRequest(f"uv installs {subject}, and does not read {name}: set UV_DEFAULT_INDEX or UV_INDEX too")
+
+
+def _check_index_of_pip(root: Path, env: Mapping[str, str], sources: Sources) -> None:
+    """pip would ask the public index for a private name. Raises: BadRequest."""
+    has_own = sources.has_pylock or not sources.options.isdisjoint(["-i", "--index-url", "--no-index"])
+    if has_own or pip_settings.uv_choice(env) or any(map(env.get, (*_PIP_INDEXES, *_UV_INDEXES, "UV_NO_CONFIG"))):
+        return
+    documents = {
+        "uv.toml": load(root / "uv.toml"),
+        "pyproject.toml": table(load(root / "pyproject.toml"), "tool", "uv"),
+    }
+    for name, settings in documents.items():
+        has_index = any(not table(index).get("explicit") for index in items(settings, "index"))
+        if has_index or {"index-url", "extra-index-url", "find-links"} & {*settings, *table(settings, "pip")}:
+            raise BadRequest(
+                f"requirements get pip's result, and pip does not read uv's index in {root / name}: name the index in "
+                "PIP_INDEX_URL or PIP_EXTRA_INDEX_URL, or set UV_NO_CONFIG=1 to install without it"
+            )
 
 
 def _add_local_sources(env: Mapping[str, str], directory: str, *, into: Packages) -> None:
     if into.project:
         return
-    root = into.root
-    try:
-        paths = Sources(root, [*into.pip, *(f"-r {name}" for name in into.requirements)], env).paths
-    except NotText as error:
-        raise BadRequest(str(error)) from None
-    for path in paths:
-        if path.is_relative_to(root) and not path.exists():
-            raise BadRequest(f"the requirements name {path}, which does not exist")
+    lines = [*into.pip, *(f"-r {name}" for name in into.requirements)]
+    sources = _add_sources(into.root, lines, env, into=into)
     for line in into.pip:
         if (path_text := line.removeprefix("-e ").removeprefix("./")).startswith(".."):
-            _check_uploaded(root, path_text, directory)
-    into.paths += [path for path in paths if path.is_relative_to(root)]
+            _check_uploaded(into.root, path_text, directory)
+    if lines:
+        if reason := pip_settings.conflict(env, pip_settings.from_variables(env), sources.options):
+            raise BadRequest(reason)
+        _check_index_of_pip(into.root, env, sources)
+
+
+def _add_sources(directory: Path, lines: Sequence[str], env: Mapping[str, str], *, into: Packages) -> Sources:
+    """Upload what the lines name, which are relative to `directory`. Raises: BadRequest."""
+    try:
+        sources = Sources(directory, lines, env)
+    except NotText as error:
+        raise BadRequest(str(error)) from None
+    for path in sources.paths:
+        if path.is_relative_to(into.root) and path.exists():
+            into.paths.append(path)
+        elif path.is_relative_to(into.root) and lines and path not in sources.conditional:
+            raise BadRequest(f"the requirements name {path}, which does not exist")
+    return sources
 
 
 def _check_uploaded(root: Path, package: str, directory: str) -> None:
@@ -182,37 +238,72 @@ def _add_project(given: str, extras: list[str], groups: list[str], env: Mapping[
     into.directory = directory
     document = load(directory / "pyproject.toml")
     has_uv_lock = (directory / "uv.lock").is_file()
-    is_uv = has_uv_lock or "project" in document or bool(table(document, "tool", "uv"))
+    is_uv = has_uv_lock or "project" in document or bool(table(document, "tool", "uv", "workspace"))
     has_poetry_lock = (directory / poetry.LOCK).is_file()
     needs_poetry = not is_uv or _needs_poetry(document, groups)
-    environments = [file for file in conda.FILES if (directory / file).is_file()]
-    unread = [poetry.LOCK, *environments, *UNREAD_LOCKS, *sorted(path.name for path in directory.glob(PYLOCKS))]
+    lists = [file for file in (*conda.FILES, "requirements.txt") if (directory / file).is_file()]
+    is_locked = has_poetry_lock or (workspace_of(directory).root / "uv.lock").is_file()
+    if not is_locked:
+        _reject_other_locks(directory)
     if not has_uv_lock and document and (has_poetry_lock or (needs_poetry and table(document, "tool", "poetry"))):
         _check_selection(document, extras, groups)
         _add_poetry(name, extras, groups, into=into)
-        unread.remove(poetry.LOCK)
-    elif not is_uv and any((directory / file).is_file() for file in ("setup.py", "setup.cfg")) and _builds(directory):
+    elif not is_uv and _builds(directory):
         _check_selection(document, [], groups)
         into.pip.append(f"-e ./{name}" + f"[{','.join(extras)}]" * bool(extras))
         into.pip += [f"--group {name}/pyproject.toml:{group}" for group in groups]
-    elif not is_uv and environments:
+    elif not is_uv and lists and not groups:
         _check_selection({}, extras, groups)
-        _add_file(f"{name}/{environments[0]}".removeprefix("./"), into=into)
-        unread.remove(environments[0])
-    elif (directory / "pyproject.toml").is_file():
+        _add_file(f"{name}/{lists[0]}".removeprefix("./"), into=into)
+    elif is_uv or _default_groups(document) or groups:
         _check_selection(document, extras, groups)
-        into.pins.update({"extras": extras, "groups": groups})
+        if not is_locked:
+            _check_unlocked(document, directory, lists)
+        is_package = table(document, "tool", "uv").get("package", "build-system" in document)
+        into.pins.update({"extras": extras, "groups": groups, "default_groups": _default_groups(document)})
+        into.pins["is_package"] = bool(is_package) and "project" in document
         _add_uv_project(name, env, into=into)
-        unread += [f"[tool.{key}]" for key in _OTHER_TOOLS if items(document, "tool", *key.split("."))]
-        if "project" not in document:
-            unread.append("requirements.txt")
     else:
         raise BadRequest(
-            f"the project {directory} has no pyproject.toml, setup.py or environment.yml; for a list of packages use "
-            "requirements"
+            f"the project {directory} declares no packages: it has no pyproject.toml with [project], and no setup.py, "
+            "environment.yml or requirements.txt. Name the packages with -pip or -requirements"
         )
-    if present := [file for file in unread if file.startswith("[") or (directory / file).is_file()]:
-        into.warnings.append(f"the project is installed without the pins in {listed(present)}")
+
+
+def _reject_other_locks(directory: Path) -> None:
+    advice = {
+        path.name: f"use `-requirements {shell_word(path.name)}`" for path in sorted(directory.glob(PYLOCKS))
+    } | UNREAD_LOCKS
+    if name := next((name for name in advice if (directory / name).is_file()), ""):
+        raise BadRequest(
+            f"the project would not get the versions in {directory / name}: {advice[name]}. `-pip .` installs the "
+            "project without the lock"
+        )
+
+
+def _check_unlocked(document: Table, directory: Path, lists: Sequence[str]) -> None:
+    """`lists` are the directory's other files with packages. Raises: BadRequest if uv would miss the packages."""
+    unread = [f"[tool.{key}]" for key in _OTHER_TOOLS if items(document, "tool", *key.split("."))]
+    if unread:
+        raise BadRequest(
+            f"uv installs the project {directory}, and does not read {', '.join(unread)}: export that tool's lock for "
+            "-requirements, or run `uv lock` to accept uv's versions"
+        )
+    project = table(document, "project")
+    has_packages = items(project, "dependencies") or "dependencies" in texts(project, "dynamic")
+    if lists and project and not has_packages and not table(project, "optional-dependencies"):
+        raise BadRequest(
+            f"pyproject.toml in {directory} declares no dependencies: use `-requirements {shell_word(lists[0])}`, "
+            "and `-pip .` for the project itself"
+        )
+
+
+def _default_groups(document: Table) -> list[str]:
+    declared = list(table(document, "dependency-groups"))
+    if texts(document, "tool", "uv", "dev-dependencies"):
+        declared.append("dev")
+    wanted = table(document, "tool", "uv").get("default-groups", ["dev"])
+    return _names([name for name in declared if wanted == "all" or (isinstance(wanted, list) and name in wanted)])
 
 
 def _needs_poetry(document: Table, groups: Sequence[str]) -> bool:
@@ -224,7 +315,10 @@ def _needs_poetry(document: Table, groups: Sequence[str]) -> bool:
 
 def _builds(directory: Path) -> bool:
     """Many a setup.cfg only configures linters."""
-    return (directory / "setup.py").is_file() or b"[metadata]" in (directory / "setup.cfg").read_bytes()
+    configuration = directory / "setup.cfg"
+    return (directory / "setup.py").is_file() or (
+        configuration.is_file() and b"[metadata]" in configuration.read_bytes()
+    )
 
 
 def _check_selection(document: Table, extras: Sequence[str], groups: Sequence[str]) -> None:
@@ -247,7 +341,7 @@ def _check_selection(document: Table, extras: Sequence[str], groups: Sequence[st
 
 
 def _add_poetry(name: str, extras: list[str], groups: list[str], *, into: Packages) -> None:
-    project, warnings = poetry.read(into.root / name, extras, groups)
+    project = poetry.read(into.root / name, extras, groups)
     project["directory"] = name
     for package in (*project["packages"], *project["constraints"]):
         if "path" in package:
@@ -259,12 +353,6 @@ def _add_poetry(name: str, extras: list[str], groups: list[str], *, into: Packag
                 raise BadRequest(f"the requirements name {path}, which does not exist")
     into.pins["poetry"] = project
     into.paths.append(into.root / name / "pyproject.toml")
-    into.warnings += warnings
-    uv_settings = load(into.root / "uv.toml") or table(load(into.root / "pyproject.toml"), "tool", "uv")
-    if uv_settings and (into.root / name / poetry.LOCK).is_file():
-        into.warnings.append(
-            f"uv installs poetry.lock, and also reads the project's uv settings: {listed([*uv_settings])}"
-        )
 
 
 def _add_uv_project(name: str, env: Mapping[str, str], *, into: Packages) -> None:
@@ -274,6 +362,8 @@ def _add_uv_project(name: str, env: Mapping[str, str], *, into: Packages) -> Non
     lock = workspace.root / "uv.lock"
     if lock.is_file() and _is_stale(project, env):
         raise BadRequest(f"{lock} does not match pyproject.toml: run `uv lock` in {project}, and try again")
+    if not lock.is_file() and not items(load(workspace.root / "pyproject.toml"), "tool", "uv", "index"):
+        _check_index_of_uv(env, f"the project {project}")
     into.project = name
     into.pins["workspace"] = Path(os.path.relpath(workspace.root, root)).as_posix()
     needed = [*workspace.descriptions(), *workspace.wheel_directories(), *workspace.local_packages(project)]

@@ -23,6 +23,11 @@ from orch.task.packages.versions import is_specifier
 
 LOCK: Final = "poetry.lock"
 UNREAD_KEYS: Final = ("requires-plugins", "build-constraints")
+UNREAD_SETTINGS: Final = (
+    "installer.no-binary", "installer.only-binary", "installer.build-config-settings", "solver.min-release-age",
+    "virtualenvs.options.system-site-packages",
+)  # fmt: skip
+"""The settings of `poetry.toml` that change what a program imports."""
 READ_SECONDS: Final = 120
 
 
@@ -31,24 +36,27 @@ def group_names(document: Table) -> list[str]:
     return [*table(poetry, "group"), *(["dev"] if table(poetry, "dev-dependencies") else [])]
 
 
-def read(directory: Path, extras: Sequence[str], groups: Sequence[str]) -> tuple[PoetryProject, list[str]]:
-    """What `poetry install` selects, with absolute paths, and a warning for each difference. Raises: BadRequest."""
+def read(directory: Path, extras: Sequence[str], groups: Sequence[str]) -> PoetryProject:
+    """What `poetry install` selects, with absolute paths. Raises: BadRequest, also if a run would get anything else."""
     documents = {"document": load(directory / "pyproject.toml"), "lock": load(directory / LOCK)}
     request = {"directory": directory, "extras": extras, "groups": groups, **documents}
-    project, warnings = _ask("poetry_project", request, f"the Poetry project in {directory}")
+    response: tuple[PoetryProject, list[str]] = _ask("poetry_project", request, f"the Poetry project in {directory}")
+    project, differences = response
     if not documents["lock"] and (directory / LOCK).is_file():
-        warnings.append(f"{LOCK} is empty, so the run takes the newest versions that fit")
+        differences.append(f"{LOCK} is empty: run `poetry lock`")
     if unread := ", ".join(_unread_settings(directory, documents["document"], project)):
-        warnings.append(f"the run installs the Poetry project with uv, and ignores {unread}")
-    return project, warnings
+        differences.append(
+            f"only Poetry can honour {unread}: use `orch run -pip poetry sh -c 'poetry install && poetry run ...'`"
+        )
+    if differences:
+        raise BadRequest(f"cannot install the Poetry project in {directory}: {'; '.join(differences)}")
+    return project
 
 
 def _unread_settings(directory: Path, document: Table, project: PoetryProject) -> Iterator[str]:
     yield from (f"tool.poetry.{key}" for key in UNREAD_KEYS if table(document, "tool", "poetry", key))
     configuration = load(directory / "poetry.toml")
-    yield from (f"{key} in poetry.toml" for key in configuration if key != "virtualenvs")
-    if table(configuration, "virtualenvs", "options").get("system-site-packages"):
-        yield "system-site-packages in poetry.toml"
+    yield from (f"{key} in poetry.toml" for key in UNREAD_SETTINGS if any(items(configuration, *key.split("."))))
     for package in [] if project["is_complete"] else project["packages"]:
         if "path" in package and items(load(Path(package["path"], "pyproject.toml")), "tool", "poetry", "source"):
             yield f"the sources that {package['name']} declares"

@@ -23,9 +23,10 @@ from poetry.core.packages.vcs_dependency import VCSDependency
 from poetry.core.pyproject.toml import PyProjectTOML
 from poetry.core.version.markers import BaseMarker, EmptyMarker, parse_marker
 
-from orch.sdk.launch.pins.documents import Table, items, normalized, table, text, texts
+from orch.sdk.launch.pins.documents import Table, items, table, text, texts
 from orch.sdk.launch.pins.poetry_versions import specifier_of
 from orch.task.packages.pins import PoetryPackage, PoetryProject, PoetrySource
+from orch.task.packages.requirements import normalized
 
 PYPI: Final = "pypi"
 
@@ -55,7 +56,8 @@ class Selection:
     def __init__(
         self, directory: str, document: Table, lock: Table, extras: Collection[str], groups: Collection[str]
     ) -> None:
-        self.warnings: list[str] = []
+        self.differences: list[str] = []
+        """Why uv would install something else than Poetry does."""
         self._directory = Path(directory)
         self._settings = table(document, "tool", "poetry")
         self._lock = lock
@@ -86,7 +88,7 @@ class Selection:
             packages = list(self._locked_packages(self._entries))
             constraints = [package for package in packages if package.get("hashes")]
         else:
-            packages = [self._declared_package(*pair, is_stale=pair.dependency.name in stale) for pair in declared]
+            packages = [self._declared_package(*pair) for pair in declared]
             constraints = self._constraints(packages, stale | absent)
         return {
             "directory": str(self._directory),
@@ -183,9 +185,9 @@ class Selection:
             raise ValueError(f"poetry.lock has the unknown source type {kind!r} for {name}")
         return package
 
-    def _declared_package(self, dependency: Dependency, marker: BaseMarker, *, is_stale: bool) -> PoetryPackage:
+    def _declared_package(self, dependency: Dependency, marker: BaseMarker) -> PoetryPackage:
         name = dependency.name
-        entries = [] if is_stale else self._entries_for(dependency)
+        entries = self._entries_for(dependency)
         package: PoetryPackage = {"name": name, "marker": str(marker)}
         if len(entries) == 1:
             package = self._locked_package(entries[0], marker)
@@ -216,7 +218,7 @@ class Selection:
             raise ValueError(f'{dependency.name} names the source "{name}", which pyproject.toml does not declare')
 
     def _constraints(self, declared: Sequence[PoetryPackage], stale: Collection[str]) -> list[PoetryPackage]:
-        """What a stale lock, or a lock of Poetry 1, says about the packages."""
+        """What a lock of Poetry 1 says about the packages. A `stale` package is a difference."""
         constraints = []
         undecided = set(stale)
         for name, entries in self._by_name.items():
@@ -227,17 +229,17 @@ class Selection:
             is_ambiguous = len(packages) > 1 and not all(package["marker"] for package in packages)
             if is_ambiguous or (text(entries[0], "source", "type") == "git" and not direct):
                 undecided.add(name)
-            elif name not in stale:
+            else:
                 constraints += [package for package in packages if "version" in package or package["hashes"]]
         if undecided:
-            self.warnings.append(
-                f"poetry.lock does not decide the version of {', '.join(sorted(undecided))}, so the run takes the "
-                "newest that fits; `poetry lock` of Poetry 2 updates the file"
+            self.differences.append(
+                f"poetry.lock does not decide the version of {', '.join(sorted(undecided))}: "
+                "run `poetry lock` of Poetry 2"
             )
         return constraints
 
     def _needs_lock(self, what: str) -> None:
-        self.warnings.append(f"the run ignores {what}; run `poetry lock` of Poetry 2, whose result a run installs")
+        self.differences.append(f"only a lock can honour {what}: run `poetry lock` of Poetry 2")
 
 
 def _is_wanted(dependency: Dependency, extras: set[str]) -> bool:
@@ -259,7 +261,7 @@ def _repository(address: str) -> str:
 def main() -> None:
     try:
         selection = Selection(**json.load(sys.stdin))
-        print(json.dumps([selection.project(), selection.warnings]))
+        print(json.dumps([selection.project(), selection.differences]))
     except Exception as error:  # poetry-core has no common base class for its errors
         sys.exit(" ".join(f"{type(error).__name__}: {error}".split()))
 

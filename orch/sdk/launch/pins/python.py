@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 import re
 import sys
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -16,7 +16,7 @@ from orch.sdk.launch.pins.documents import load, text
 from orch.task.packages import interpreters
 from orch.task.packages.pins import PythonRequest
 from orch.task.packages.requirements import lines_of
-from orch.task.packages.versions import allows, is_specifier, numbers, shown
+from orch.task.packages.versions import allows, is_specifier, numbers
 from orch.task.user_text import NotText
 
 VERSION_FILE: Final = ".python-version"
@@ -61,7 +61,10 @@ def version_file(directory: Path) -> PythonPin | None:
             return None
         if specifier := specifier_of(line.split()[0].partition("/envs/")[0]):
             return PythonPin(specifier, VERSION_FILE)
-        raise BadRequest(f"{above / VERSION_FILE} names {line!r}, which is no version of CPython such as 3.12")
+        raise BadRequest(
+            f"{above / VERSION_FILE} names {line!r}, which is no version of CPython such as 3.12: correct the file, "
+            "or choose the version with -python or python="
+        )
     return None
 
 
@@ -80,16 +83,9 @@ def caller_pin() -> PythonPin:
     return PythonPin("=={}.{}.*".format(*sys.version_info), "a function from this program")
 
 
-def preferring(pins: Sequence[PythonPin], required: PythonPin | None, *, may_switch: bool) -> PythonRequest:
-    """The first pin that a node can meet decides. Another patch release comes before another minor version."""
-    specifiers = []
-    for pin in pins:
-        specifiers.append(pin.specifier)
-        if patch := re.fullmatch(r"==(\d+\.\d+)\.\d+(\.\*)?", pin.specifier):
-            specifiers.append(f"=={patch[1]}.*")
-    specifiers.append(required.specifier if required else "")
-    source = next(pin.source for pin in (*pins, required) if pin)
-    return {"specifiers": list(dict.fromkeys(specifiers)), "source": source, "may_switch": may_switch}
+def releases() -> Iterator[str]:
+    """All versions of Python 3 that a pin may name."""
+    return (f"3.{minor}.{patch}" for minor in range(40) for patch in range(30))
 
 
 def offers(client: Client, request: PythonRequest, pool: str | None) -> list[Offer]:
@@ -97,7 +93,7 @@ def offers(client: Client, request: PythonRequest, pool: str | None) -> list[Off
     try:
         nodes = iter(client.pages("/v1/nodes", per_page=SAMPLED_NODES))
         sample = _offers(itertools.islice(nodes, SAMPLED_NODES), pool)
-        if sample and all(allows(request["specifiers"][0], offer.own) for offer in sample):
+        if sample and all(allows(request["specifier"], offer.own) for offer in sample):
             return sample
         return sample + _offers(nodes, pool)
     except OrchError:
@@ -115,47 +111,15 @@ def _offers(nodes: Iterable[Mapping[str, Any]], pool: str | None) -> list[Offer]
     return listed
 
 
-class Placement(NamedTuple):
-    """The request for the task, without what the submitter has been warned about, and the nodes that can meet it."""
-
-    request: PythonRequest
-    warning: str = ""
-    constraint: Mapping[str, str] | None = None
-
-
-def place(request: PythonRequest, nodes: Sequence[Offer], *, may_download: bool) -> Placement:
-    """Raises: BadRequest if no node can run the request."""
-    specifiers = request["specifiers"]
-    present = sorted({version for node in nodes for version in _usable(node, request)}, key=numbers)
-    downloads = [may_download and request["may_switch"] and node.downloads for node in nodes]
-    for index, specifier in enumerate(specifiers):
-        matching = [version for version in present if allows(specifier, version)]
-        if not matching and not any(downloads):
-            continue
-        if index:
-            used = matching if specifier else sorted({node.own for node in nodes}, key=numbers)
-            remaining: PythonRequest = {**request, "specifiers": specifiers[index:]}
-            warning = interpreters.unmet(request, " or ".join(used))
-            return Placement(remaining, warning, _constraint(remaining, nodes, downloads))
-        warning = ""
-        if not matching:
-            warning = f"no node has Python {shown(specifier)} for {request['source']}, so the run downloads it with uv"
-        return Placement(request, warning, _constraint(request, nodes, downloads))
-    raise BadRequest(interpreters.unavailable(request, f"the nodes have only {', '.join(present)}"))
-
-
-def _usable(node: Offer, request: PythonRequest) -> list[str]:
-    return node.versions if request["may_switch"] else [node.own]
-
-
-def _constraint(request: PythonRequest, nodes: Sequence[Offer], downloads: Sequence[bool]) -> dict[str, str] | None:
-    """Keeps the run off the nodes on which the run would fail, if there are such nodes."""
-    required = request["specifiers"][-1]
-    matching = [[version for version in node.versions if allows(required, version)] for node in nodes]
+def constraint(request: PythonRequest, nodes: Sequence[Offer], *, may_download: bool) -> dict[str, str] | None:
+    """Keeps the run off the nodes that cannot meet the request, if there are any. Raises: BadRequest if none can."""
+    matching = [[version for version in node.versions if allows(request["specifier"], version)] for node in nodes]
+    downloads = [may_download and node.downloads for node in nodes]
     if all(versions or can_download for versions, can_download in zip(matching, downloads, strict=True)):
         return None
-    versions = {version for versions in matching for version in versions}
-    if not versions:
+    if usable := sorted({version for versions in matching for version in versions}):
+        return {"LTarget": "${attr.driver.python.versions}", "Operand": "set_contains_any", "RTarget": ",".join(usable)}
+    if any(downloads):
         return {"LTarget": "${attr.driver.python.downloads}", "Operand": "=", "RTarget": "1"}
-    target = "${attr.driver.python.versions}"
-    return {"LTarget": target, "Operand": "set_contains_any", "RTarget": ",".join(sorted(versions))}
+    present = sorted({version for node in nodes for version in node.versions}, key=numbers)
+    raise BadRequest(interpreters.unavailable(request, f"the nodes have only {', '.join(present)}"))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Final, final
 
@@ -34,10 +34,9 @@ class RunEnvironment:
         script = root / plan["script"][1] if "script" in plan else None
         self.packages = packages_of(root, settings, script, self._env, plan.get("directory", ""))
         self.constraints: list[Mapping[str, str]] = []
-        self._warnings = self.packages.warnings
+        self.warnings: list[str] = []
         reads_directory = uploads_directory and plan.get("command", [""])[0] not in _MANAGERS
-        pins = self._python_pins() if reads_directory else []
-        self._request = self._function_request(pins) if "calls" in plan else self._program_request(pins)
+        self._request = self._python_request(is_function="calls" in plan, reads_directory=reads_directory)
         if reads_directory:
             self._name_unused_locks()
 
@@ -46,7 +45,7 @@ class RunEnvironment:
         packages = self.packages
         if self._request is not None:
             packages.pins["python"] = self._placed(client, self._request)
-        for warning in self._warnings:
+        for warning in self.warnings:
             log.warning("Warning: %s", warning)
         return {
             "pip": packages.pip,
@@ -63,36 +62,35 @@ class RunEnvironment:
         nodes = python.offers(client, request, self._settings.get("node_pool"))
         if not nodes:  # nodes may yet be launched
             return request
-        placement = python.place(request, nodes, may_download=downloads_allowed(self._env))
-        if placement.warning:
-            self._warnings.append(placement.warning)
-        if placement.constraint:
-            self.constraints.append(placement.constraint)
-        return placement.request
+        if constraint := python.constraint(request, nodes, may_download=downloads_allowed(self._env)):
+            self.constraints.append(constraint)
+        return request
 
-    def _python_pins(self) -> list[PythonPin]:
-        """The pins of the directory, most specific first."""
-        pins = [self.packages.python, self._read(python.version_file)]
-        if not self.packages.project:
-            pins.append(self._read(python.project_range))
-        return [pin for pin in pins if pin and self._is_valid(pin)]
-
-    def _read(self, reader: Callable[[Path], PythonPin | None]) -> PythonPin | None:
-        try:
-            return reader(self.packages.directory or self.packages.root)
-        except BadRequest as error:
-            self._warnings.append(f"{error}; the run ignores the file")
+    def _python_request(self, *, is_function: bool, reads_directory: bool) -> PythonRequest | None:
+        """The run's own choice replaces the directory's pin, but must suit what is installed."""
+        packages, explicit = self.packages, self._explicit()
+        pins = [python.caller_pin() if is_function else None, explicit]
+        if "conda" in packages.pins:
+            for pin in filter(None, pins):
+                conda.require_python(pin, into=packages.pins["conda"])
             return None
-
-    def _is_valid(self, pin: PythonPin) -> bool:
-        if not is_specifier(pin.specifier):
-            self._warnings.append(f"the run ignores the Python version {pin.specifier!r} of {pin.source}")
-        return is_specifier(pin.specifier)
-
-    def _required(self) -> PythonPin | None:
-        """uv installs a project only for a Python that the project supports."""
-        pin = self._read(python.project_range) if self.packages.project else None
-        return pin if pin and is_specifier(pin.specifier) else None
+        directory = packages.directory or packages.root
+        if packages.python:  # uv runs a script without regard to the project around it
+            pins.append(None if explicit else packages.python)
+        elif reads_directory and not explicit:
+            pins += [python.version_file(directory), python.project_range(directory)]
+        if packages.project:
+            pins.append(python.project_range(directory))
+        chosen = list(dict.fromkeys(pin for pin in pins if pin and pin.specifier))
+        _check_fit(chosen)
+        if not chosen or (is_function and self._settings.get("image")):
+            return None
+        narrowest = next((pin for pin in chosen if all(_implies(pin, other) for other in chosen)), None)
+        needed = [narrowest] if narrowest else chosen
+        return {
+            "specifier": ",".join(pin.specifier for pin in needed),
+            "source": " with ".join(pin.source for pin in needed),
+        }
 
     def _explicit(self) -> PythonPin | None:
         version = self._settings.get("python")
@@ -101,33 +99,6 @@ class RunEnvironment:
         if not isinstance(version, str) or not python.specifier_of(version):
             raise BadRequest(f'python is a version as text, such as "3.12" or ">=3.12", not {version!r}')
         return PythonPin(python.specifier_of(version), "the run")
-
-    def _program_request(self, pins: list[PythonPin]) -> PythonRequest | None:
-        required = self._required()
-        if explicit := self._explicit():
-            _check_fit(explicit, required)
-            return python.preferring([], explicit, may_switch=True)
-        for pin in [pin for pin in pins if required and not _overlap(pin, required)]:
-            self._warnings.append(f"the run ignores {pin.source}, whose Python the project does not support")
-            pins.remove(pin)
-        if not pins and not required:
-            return None
-        may_switch = self.packages.directory is not None or self.packages.python is not None
-        return python.preferring(pins[:1], required, may_switch=may_switch)
-
-    def _function_request(self, pins: list[PythonPin]) -> PythonRequest | None:
-        caller = python.caller_pin()
-        _check_fit(caller, self._explicit())
-        _check_fit(caller, self._required())
-        for pin in pins[:1]:
-            if not _overlap(caller, pin):
-                self._warnings.append(
-                    f"{pin.source} asks for Python {shown(pin.specifier)}, but a function runs in its caller's "
-                    f"Python, {shown(caller.specifier)}"
-                )
-        if self._settings.get("image"):
-            return None
-        return python.preferring([], self._explicit() or caller, may_switch=True)
 
     def _name_unused_locks(self) -> None:
         packages = self.packages
@@ -139,19 +110,27 @@ class RunEnvironment:
         options.update({name: f"-requirements {name}" for name in files})
         advice = {name: f"`{option}` installs them" for name, option in options.items()} | UNREAD_LOCKS
         if name := next((name for name in advice if (packages.root / name).is_file()), ""):
-            self._warnings.append(f"the run uses the node's packages, not those of {name}; {advice[name]}")
+            self.warnings.append(f"the run uses the node's packages, not those of {name}; {advice[name]}")
 
 
-def _overlap(first: PythonPin, second: PythonPin) -> bool:
-    """Whether some release of Python 3 meets both pins."""
-    minors = (f"3.{minor}" for minor in range(40))
-    versions = (f"{minor}.{patch}" for minor in minors for patch in range(30))
-    return any(allows(first.specifier, version) and allows(second.specifier, version) for version in versions)
+def _implies(pin: PythonPin, other: PythonPin) -> bool:
+    if pin == other:
+        return True
+    return all(allows(other.specifier, version) for version in python.releases() if allows(pin.specifier, version))
 
 
-def _check_fit(pin: PythonPin, required: PythonPin | None) -> None:
-    if required and not _overlap(pin, required):
-        raise BadRequest(
-            f"{pin.source} needs Python {shown(pin.specifier)}, but {required.source} asks for "
-            f"{shown(required.specifier)}: use a version that meets both"
-        )
+def _check_fit(pins: list[PythonPin]) -> None:
+    """Raises: BadRequest unless each pin is valid, and some release of Python meets each two."""
+    advice = "use a version that meets both; -python or python= replaces the directory's pin"
+    for index, pin in enumerate(pins):
+        if not is_specifier(pin.specifier):
+            raise BadRequest(
+                f"{pin.source} asks for Python {pin.specifier!r}, which is no specifier such as >=3.12: correct the "
+                "file, or choose the version with -python or python="
+            )
+        for earlier in pins[:index]:
+            if not any(allows(f"{earlier.specifier},{pin.specifier}", version) for version in python.releases()):
+                raise BadRequest(
+                    f"{earlier.source} needs Python {shown(earlier.specifier)}, but {pin.source} asks for "
+                    f"{shown(pin.specifier)}: {advice}"
+                )

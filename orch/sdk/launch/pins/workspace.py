@@ -9,7 +9,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from orch.model.errors import BadRequest
-from orch.sdk.launch.pins.documents import Table, items, load, normalized, table, text, texts
+from orch.sdk.launch.pins.documents import Table, items, load, table, text, texts
+from orch.task.packages.requirements import normalized
 
 
 class Workspace(NamedTuple):

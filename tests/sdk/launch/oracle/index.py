@@ -37,7 +37,7 @@ class _Handler(BaseHTTPRequestHandler):
 
     def do_HEAD(self):
         _, _, index, name, file = [*self.path.replace("%2B", "+").split("/"), ""][:5]
-        versions = RELEASES[index] if name in (*PACKAGES, "tinydep", "jaxlib", "tensorflow") else ()
+        versions = RELEASES[index] if name in (*PACKAGES, "tinydep") else ()
         wheels = {wheel_name(name, version): wheel(name, version, index) for version in versions}
         links = [f'<a href="{key}#sha256={hashlib.sha256(data).hexdigest()}">{key}</a>' for key, data in wheels.items()]
         body = wheels.get(file, b"") if file else "".join(links).encode()

@@ -13,7 +13,7 @@ def respond(request):
     if isinstance(request, str):
         return specifier_of(parse_constraint(request))
     selection = Selection(**request)
-    return {**selection.project(), "warnings": selection.warnings}
+    return {**selection.project(), "differences": selection.differences}
 
 
 if __name__ == "__main__":

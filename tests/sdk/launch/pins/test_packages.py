@@ -5,7 +5,7 @@ from contextlib import nullcontext
 import pytest
 
 from orch.model.errors import BadRequest
-from orch.sdk.launch.pins import conda, poetry
+from orch.sdk.launch.pins import poetry
 from orch.sdk.launch.pins.packages import packages_of
 from tests.support.cases import cases
 from tests.support.projects import write
@@ -19,27 +19,47 @@ GROUP = "[tool.poetry.group.Train.dependencies]\nsix = '*'\n"
 
 
 @cases(
-    "text, other_files, groups, is_poetry, unread",
-    only_standard_tables=(STANDARD + "[tool.poetry]\npackages = []\n", [], [], False, ""),
-    only_poetrys_table=("[tool.poetry]\nname = 'mine'\n", [], [], True, ""),
-    poetrys_details=(STANDARD + POETRY, [], [], True, ""),
-    poetrys_details_beside_uvs=(STANDARD + POETRY + UV, [], [], False, "[tool.poetry.dependencies]"),
-    a_selected_group_of_poetry=(STANDARD + GROUP + UV, [], ["train"], True, ""),
-    poetrys_source=(STANDARD + SOURCE, [], [], True, ""),
-    poetrys_source_beside_uvs_table=(STANDARD + SOURCE + UV, [], [], False, "[tool.poetry.source]"),
-    poetrys_group=(STANDARD + GROUP, [], [], True, ""),
-    another_group_beside_uvs_table=(STANDARD + GROUP + UV, [], [], False, ""),
-    tables_of_pdm=(STANDARD + PDM, [], [], False, "[tool.pdm.source], [tool.pdm.resolution]"),
-    locks_of_conda=(STANDARD, ["pixi.lock", "conda-lock.yml"], [], False, "pixi.lock, conda-lock.yml"),
-    poetrys_lock=(STANDARD, ["poetry.lock", "pdm.lock"], [], True, "pdm.lock"),
-    other_tools=(STANDARD + "[tool.pixi]\na = 1\n", ["pylock.cpu.toml"], [], False, "pylock.cpu.toml, [tool.pixi]"),
+    "text, other_files, groups, outcome",
+    only_standard_tables=(STANDARD + "[tool.poetry]\npackages = []\n", [], [], "uv"),
+    only_poetrys_table=("[tool.poetry]\nname = 'mine'\n", [], [], "poetry"),
+    poetrys_details=(STANDARD + POETRY, [], [], "poetry"),
+    poetrys_details_beside_uvs=(STANDARD + POETRY + UV, [], [], "not read .tool.poetry.dependencies"),
+    a_selected_group_of_poetry=(STANDARD + GROUP + UV, [], ["train"], "poetry"),
+    poetrys_source=(STANDARD + SOURCE, [], [], "poetry"),
+    poetrys_source_beside_uvs_table=(STANDARD + SOURCE + UV, [], [], "not read .tool.poetry.source"),
+    poetrys_group=(STANDARD + GROUP, [], [], "poetry"),
+    another_group_beside_uvs_table=(STANDARD + GROUP + UV, [], [], "uv"),
+    tables_of_pdm=(STANDARD + PDM, [], [], "tool.pdm.source., .tool.pdm.resolution"),
+    a_lock_of_conda=(STANDARD, ["pixi.lock"], [], "versions in .*pixi.lock"),
+    poetrys_lock=(STANDARD, ["poetry.lock", "pdm.lock"], [], "poetry"),
+    a_pylock=(STANDARD, ["pylock.cpu.toml"], [], "use `-requirements pylock.cpu.toml`"),
+    only_settings_of_tools=("[tool.black]\n" + UV, [], [], "declares no packages"),
+    settings_of_tools_beside_requirements=("[tool.black]\n", ["requirements.txt"], [], "pip"),
+    no_dependencies_beside_requirements=(STANDARD, ["requirements.txt"], [], "use `-requirements requirements.txt`"),
+    only_groups=("[dependency-groups]\ndev = ['six']", [], [], "uv"),
 )
-def test_the_tool_of_a_project(tmp_path, monkeypatch, text, other_files, groups, is_poetry, unread):
-    monkeypatch.setattr(poetry, "read", lambda *_: ({"packages": [], "constraints": []}, []))
+def test_the_tool_of_a_project(tmp_path, monkeypatch, text, other_files, groups, outcome):
+    """The outcome is an installer, or the reason for a rejection."""
+    monkeypatch.setattr(poetry, "read", lambda *_: {"packages": [], "constraints": []})
     write(tmp_path, {"pyproject.toml": text, **dict.fromkeys(other_files, "")})
-    packages = packages_of(tmp_path, {"project": ".", "groups": groups}, None, {})
-    assert ("poetry" in packages.pins) == is_poetry
-    assert packages.warnings == [f"the project is installed without the pins in {unread}"] * bool(unread)
+    with pytest.raises(BadRequest, match=outcome) if outcome not in ("uv", "poetry", "pip") else nullcontext():
+        packages = packages_of(tmp_path, {"project": ".", "groups": groups}, None, {})
+        tools = {"uv": packages.project, "poetry": "poetry" in packages.pins, "pip": packages.requirements}
+        assert [name for name in tools if tools[name]] == [outcome]
+
+
+@cases(
+    "metadata, settings, env, message",
+    other_packages=("dependencies = ['a']", {"pip": ["b"]}, {}, "names its own packages"),
+    an_index_of_pip=("dependencies = ['a']", {}, {"PIP_INDEX_URL": "b"}, "does not read PIP_INDEX_URL"),
+    a_damaged_block=("dependencies = [", {}, {}, "cannot read the inline metadata"),
+    no_list=("dependencies = 'a'", {}, {}, "must be a list of strings"),
+    a_source_outside=("dependencies = ['a']\n# tool.uv.sources.a.path = '..'", {}, {}, "outside the working"),
+)
+def test_a_script_with_inline_metadata_is_rejected_with(tmp_path, metadata, settings, env, message):
+    write(tmp_path, {"s.py": f"# /// script\n# {metadata}\n# ///"})
+    with pytest.raises(BadRequest, match=message):
+        packages_of(tmp_path, settings, tmp_path / "s.py", env)
 
 
 def test_a_lock_of_another_tool_is_rejected_with_the_way_to_export_it(tmp_path):
@@ -49,37 +69,19 @@ def test_a_lock_of_another_tool_is_rejected_with_the_way_to_export_it(tmp_path):
 
 
 @cases(
-    "entry, requirements, skipped, builds",
-    a_build=("numpy=1.26=mkl_0", ["numpy==1.26.*"], [], ["numpy=1.26=mkl_0"]),
-    a_build_after_a_space=("numpy 1.26 mkl_0", ["numpy==1.26.*"], [], ["numpy 1.26 mkl_0"]),
-    any_build=("numpy=1.26=*", ["numpy==1.26.*"], [], []),
-    an_exact_version=("numpy==1.26", ["numpy==1.26"], [], []),
-    an_exact_series=("numpy==1.26.*", ["numpy==1.26.*"], [], []),
-    a_variant_for_gpus=("pytorch-gpu", ["torch"], [], ["pytorch-gpu"]),
-    only_on_macos=("sel(osx): [numpy]", ["numpy ; sys_platform == 'darwin'"], [], []),
-    an_empty_entry=("", [], [], []),
-    an_entry_without_a_name=("=1.2", [], ["=1.2"], []),
-    a_table_in_the_pip_section=("pip: [{a: b}]", [], ["pip: {'a': 'b'}"], []),
-    a_build_that_pip_replaces=("pytorch=2=cuda\n- pip: [Torch==2.1]", ["Torch==2.1"], [], []),
-    a_channel=("nightly::numpy", ["numpy"], [], ["nightly::numpy"]),
-    a_variant=("pytorch-cpu", ["torch"], [], ["pytorch-cpu"]),
-    only_on_linux=("sel(linux): [numpy]", ["numpy ; sys_platform == 'linux'"], [], []),
-    on_every_node=("sel(unix): [numpy]", ["numpy"], [], []),
-    only_on_windows=("sel(win): [numpy]", [], [], []),
-    an_unknown_selector=("sel(arm): [numpy]", [], ["sel(arm): numpy"], []),
-    a_python_for_one_system=("sel(osx): [python=3.9]", [], ["sel(osx): python=3.9"], []),
-    a_version_without_a_specifier=("numpy 1.2|1.4", [], ["numpy 1.2|1.4"], []),
+    "text, message",
+    no_name=("dependencies: ['=1.2']", "the dependency '=1.2'"),
+    a_table_in_the_pip_section=("dependencies: [pip: [{a: b}]]", "`pip` in .* must be a list"),
+    an_unknown_selector=("dependencies: [sel(arm): a]", "among its dependencies"),
+    a_list_without_pip=("dependencies: [[a]]", "indent it below"),
+    a_misspelt_key=("dependencies: []\nchannel: [a]", "the key `channel`"),
+    variables_as_a_list=("dependencies: []\nvariables: [A=1]", "`NAME: value`"),
+    a_missing_file=("dependencies: [pip: [-r more.txt]]", "which does not exist"),
 )
-def test_an_entry_of_a_conda_environment(tmp_path, entry, requirements, skipped, builds):
-    write(tmp_path, {"environment.yml": f"dependencies:\n- {entry}\n"})
-    assert conda.read(tmp_path / "environment.yml", tmp_path) == ("", requirements, skipped, builds)
-    warnings = packages_of(tmp_path, {"requirements": "environment.yml"}, None, {}).warnings
-    assert any("ignores the build or channel" in warning for warning in warnings) == bool(builds)
-
-
-def test_the_build_of_python_is_named_and_its_version_holds(tmp_path):
-    write(tmp_path, {"environment.yml": "dependencies:\n- sel(unix): [python=3.12=cpython]\n"})
-    assert conda.read(tmp_path / "environment.yml", tmp_path) == ("==3.12.*", [], [], ["python=3.12=cpython"])
+def test_a_conda_environment_is_rejected_with(tmp_path, text, message):
+    write(tmp_path, {"environment.yml": text})
+    with pytest.raises(BadRequest, match=message):
+        packages_of(tmp_path, {"requirements": "environment.yml"}, None, {})
 
 
 @cases(
@@ -91,18 +93,15 @@ def test_the_build_of_python_is_named_and_its_version_holds(tmp_path):
 )
 def test_a_missing_path_of_a_poetry_project_in(tmp_path, monkeypatch, role, path, marker, error):
     project = {"packages": [], "constraints": [], role: [{"path": str(tmp_path / path), "marker": marker}]}
-    monkeypatch.setattr(poetry, "read", lambda *_: (project, []))
+    monkeypatch.setattr(poetry, "read", lambda *_: project)
     write(tmp_path, {"pyproject.toml": POETRY})
     with pytest.raises(BadRequest, match=error) if error else nullcontext():
         packages = packages_of(tmp_path, {"project": "."}, None, {})
         assert (packages.pins["poetry"][role][0]["path"], packages.paths) == ("lib", [tmp_path / "pyproject.toml"])
 
 
-@pytest.mark.parametrize("has_lock", [False, True])
-def test_the_selection_reaches_poetry_and_uvs_settings_are_named_only_beside_a_lock(tmp_path, monkeypatch, has_lock):
-    monkeypatch.setattr(poetry, "read", lambda *asked: ({"packages": [], "constraints": []}, [asked]))
-    write(tmp_path, {"pyproject.toml": UV, "app/pyproject.toml": f"{GROUP}[tool.poetry.extras]\ngpu = []"})
-    write(tmp_path, {"app/poetry.lock": ""} if has_lock else {})
-    warnings = packages_of(tmp_path, {"project": "app", "extras": ["gpu"], "groups": ["train"]}, None, {}).warnings
-    of_uv = "uv installs poetry.lock, and also reads the project's uv settings: package"
-    assert warnings == [(tmp_path / "app", ["gpu"], ["train"]), *[of_uv] * has_lock]
+def test_the_selection_reaches_poetry(tmp_path, monkeypatch):
+    monkeypatch.setattr(poetry, "read", lambda *asked: {"packages": [], "constraints": [], "asked": asked})
+    write(tmp_path, {"app/pyproject.toml": f"{GROUP}[tool.poetry.extras]\ngpu = []"})
+    packages = packages_of(tmp_path, {"project": "app", "extras": ["gpu"], "groups": ["train"]}, None, {})
+    assert packages.pins["poetry"]["asked"] == (tmp_path / "app", ["gpu"], ["train"])

@@ -10,11 +10,12 @@ from packaging.specifiers import SpecifierSet
 from orch.model.errors import BadRequest
 from orch.sdk.launch.pins import conda, python
 from orch.sdk.launch.pins.packages import packages_of
-from orch.sdk.launch.pins.python import Offer, PythonPin
+from orch.sdk.launch.pins.python import Offer
 from orch.sdk.launch.pins.run_environment import RunEnvironment
 from orch.task.packages import installer
 from orch.task.packages.installer import concurrency
 from orch.task.packages.versions import allows
+from tests.support.cases import cases
 from tests.support.projects import write
 
 CONDA = """
@@ -78,21 +79,26 @@ def test_specifiers_mean_what_they_mean_to_packaging():
         assert allows(specifier, version) == (version in SpecifierSet(specifier)), (specifier, version)
 
 
-def test_a_conda_environment_becomes_requirements_and_names_the_rest(tmp_path):
-    write(tmp_path, {"envs/environment.yml": CONDA})
-    assert conda.read(tmp_path / "envs/environment.yml", tmp_path) == (
-        "==3.10.*",
-        ["torch==1.11.0.*", "numpy>=1.19,<2", "scipy==1.9.1", "-r ./envs/more.txt", "-e ./envs/."],
-        ["cudatoolkit=11.3"],
-        ["pytorch::pytorch=1.11.0=py3.10_cuda11.3"],
-    )
+def test_a_conda_environment_keeps_all_its_entries_and_gets_the_runs_python(tmp_path):
+    write(tmp_path, {"envs/environment.yml": CONDA, "envs/more.txt": ""})
+
+    def read(version):
+        settings = {"requirements": "envs/environment.yml", "python": version}
+        return RunEnvironment(tmp_path, settings, {"command": ["true"]}, {}, uploads_directory=True).packages
+
+    environment = read("3.10").pins["conda"]
+    assert (environment["directory"], environment["channels"]) == ("envs", ["pytorch", "defaults"])
+    assert environment["specs"][1:3] == ["pytorch::pytorch=1.11.0=py3.10_cuda11.3", "cudatoolkit=11.3"]
+    assert environment["specs"][-2:] == ["pip", "python 3.10.*"]
+    assert tmp_path / "envs/more.txt" in read(">=3.9").paths
+    with pytest.raises(BadRequest, match=r"the run needs Python 3\.12, but envs/environment.yml asks for python=3\.10"):
+        read("3.12")
 
 
 def test_a_project_with_only_setup_py_is_installed_as_editable(tmp_path):
-    write(tmp_path, {"setup.py": "", "pyproject.toml": "[tool.black]\n", "Pipfile.lock": ""})
+    write(tmp_path, {"setup.py": "", "pyproject.toml": "[tool.black]\n"})
     packages = packages_of(tmp_path, {"project": ".[train]"}, None, {})
     assert packages.pip == ["-e ./.[train]"]
-    assert packages.warnings == ["the project is installed without the pins in Pipfile.lock"]
 
 
 @pytest.mark.parametrize(
@@ -117,18 +123,18 @@ def test_files_from_windows_are_read(tmp_path, encoding):
         (tmp_path / name).write_text(text, encoding, newline="\r\n")
     (tmp_path / "s.py").write_text(f"# coding: cp1252\n# é\n{SCRIPT}", "cp1252", newline="\r\n")
     packages = packages_of(tmp_path, {}, tmp_path / "s.py", {})
-    assert (packages.pins["inline"], packages.python.specifier) == (["rich"], ">=3.12")
+    assert ("rich" in packages.pins["inline"]["metadata"], packages.python.specifier) == (True, ">=3.12")
     assert python.version_file(tmp_path).specifier == "==3.12.*"
-    assert conda.read(tmp_path / "environment.yml", tmp_path).python == "==3.10.*"
+    assert conda.read(tmp_path / "environment.yml", tmp_path)["specs"][0] == "python=3.10"
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("cases", [60, pytest.param(300, marks=pytest.mark.extended)])
-def test_damaged_files_are_read_or_rejected(tmp_path, cases):
+@pytest.mark.parametrize("count", [60, pytest.param(300, marks=pytest.mark.extended)])
+def test_damaged_files_are_read_or_rejected(tmp_path, count):
     chance = random.Random(2)
     samples = {"pyproject.toml": POETRY, "poetry.lock": POETRY_LOCK, "environment.yml": CONDA, "s.py": SCRIPT}
     samples[".python-version"] = "3.12.1\n"
-    for _ in range(cases):
+    for _ in range(count):
         name = chance.choice(list(samples))
         start = chance.randrange(len(samples[name]))
         inserted = chance.choice(["", "[]", "1", "{}", '"', "\n", "true", "^", ": ", "\0"])
@@ -136,33 +142,56 @@ def test_damaged_files_are_read_or_rejected(tmp_path, cases):
             tmp_path, {**samples, name: samples[name][:start] + inserted + samples[name][start + chance.randrange(9) :]}
         )
         settings = {"project": "."} if name.startswith("p") else {"requirements": "environment.yml"}
+        plan = {"command": ["true"]}
+        if name in ("s.py", ".python-version"):
+            settings, plan = {}, {"script": ["--", "s.py"]} if name == "s.py" else plan
         write(tmp_path, {"more.txt": ""})
         with contextlib.suppress(BadRequest):
-            RunEnvironment(
-                tmp_path, settings, {"script": ["--", "s.py"]}, settings.get("env", {}), uploads_directory=True
-            )
+            RunEnvironment(tmp_path, settings, plan, {}, uploads_directory=True)
 
 
 OLD = Offer("3.11.7", ["3.11.7"], downloads=False)
 BOTH = Offer("3.11.7", ["3.11.7", "3.12.1"], downloads=False)
-PIN = PythonPin("==3.12.4", ".python-version")
 
 
-def test_a_pin_that_no_node_meets_is_named_and_the_nearest_version_is_used():
-    request = python.preferring([PIN], None, may_switch=True)
-    placement = python.place(request, [BOTH], may_download=True)
-    assert placement.request["specifiers"] == ["==3.12.*", ""]
-    assert ".python-version asks for Python 3.12.4, but the run uses Python 3.12.1" in placement.warning
-    assert "uses Python 3.11.7" in python.place(request, [OLD], may_download=True).warning
-    assert "downloads it" in python.place(request, [OLD._replace(downloads=True)], may_download=True).warning
+def request_for(root, files, plan=None, **settings):
+    write(root, files)
+    environment = RunEnvironment(
+        root, {"image": "any", **settings}, plan or {"command": ["true"]}, {}, uploads_directory=True
+    )
+    return environment.plan(None)["pins"].get("python", {}).get("specifier")
 
 
-def test_a_required_version_selects_nodes_or_is_rejected():
-    request = python.preferring([], PythonPin(">=3.12", "requires-python"), may_switch=True)
-    assert python.place(request, [BOTH], may_download=True).constraint is None
-    assert python.place(request, [OLD, BOTH], may_download=True).constraint["RTarget"] == "3.12.1"
+RANGE = {"pyproject.toml": "[project]\nrequires-python = '>=3.10'"}
+
+
+def test_the_directorys_pin_is_required_unless_the_run_chooses(tmp_path):
+    assert request_for(tmp_path, {}) is None
+    assert request_for(tmp_path, RANGE) == ">=3.10"
+    assert request_for(tmp_path, {".python-version": "3.12.4"}) == "==3.12.4"
+    assert request_for(tmp_path, {".python-version": "my-env"}, python="3.9") == "==3.9.*"
+    assert request_for(tmp_path, {}, python="<3.12", project=".") == "<3.12,>=3.10"
+
+
+@cases(
+    "files, plan, message",
+    a_name=({".python-version": "my-env"}, None, "no version of CPython"),
+    no_specifier=({"pyproject.toml": "[project]\nrequires-python = '3.9+'"}, None, "no specifier"),
+    a_contradiction=({".python-version": "3.9", **RANGE}, None, r"needs Python 3\.9, but requires-python"),
+    a_function=({".python-version": "3.9"}, {"calls": 1}, "a function from this program needs"),
+)
+def test_a_pin_of_python_is_rejected_for(tmp_path, files, plan, message):
+    with pytest.raises(BadRequest, match=message):
+        request_for(tmp_path, files, plan)
+
+
+def test_a_version_selects_nodes_or_is_rejected():
+    request = {"specifier": ">=3.12", "source": "requires-python"}
+    assert python.constraint(request, [BOTH], may_download=True) is None
+    assert python.constraint(request, [OLD, BOTH], may_download=True)["RTarget"] == "3.12.1"
+    assert python.constraint(request, [OLD, OLD._replace(downloads=True)], may_download=True)["RTarget"] == "1"
     with pytest.raises(BadRequest, match=r"needs Python >=3\.12, but the nodes have only 3\.11\.7"):
-        python.place(request, [OLD._replace(downloads=True)], may_download=False)
+        python.constraint(request, [OLD._replace(downloads=True)], may_download=False)
 
 
 def test_installers_fit_in_the_memory_of_a_run_on_a_large_host(monkeypatch):

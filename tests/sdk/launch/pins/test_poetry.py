@@ -4,6 +4,7 @@ import json
 import os
 import subprocess
 import sys
+from contextlib import nullcontext
 from types import SimpleNamespace
 
 import pytest
@@ -96,7 +97,7 @@ def test_a_current_lock_is_installed_with_its_hashes_and_without_resolution(sele
     ]
     group = {"train": {"optional": True, "dependencies": {"trainer": "*"}}}
     project = select({"lib": "^1.0"}, *locked, group=group, **selection)
-    assert (versions(project["packages"]), project["is_complete"], project["warnings"]) == (expected, True, [])
+    assert (versions(project["packages"]), project["is_complete"], project["differences"]) == (expected, True, [])
     assert [(package["marker"], package["hashes"]) for package in project["packages"][:2]] == [
         ("", ["sha256:Lib"]),
         (LINUX, ["sha256:indirect"]),
@@ -156,12 +157,10 @@ def test_a_locked_package_comes_from_its_source(select, declared, source, expect
     another_url=({"url": WHEEL}, {"source": {"type": "url", "url": WHEEL.replace("1.0", "0.9")}}),
     another_directory=({"path": "lib"}, {"source": {"type": "directory", "url": "other"}}),
 )
-def test_a_stale_entry_is_dropped_with_a_warning_and_the_others_stay_pinned(select, declared, fields):
+def test_a_stale_entry_is_named(select, declared, fields):
     project = select({"lib": declared, "kept": "*"}, entry(**fields), entry("kept"), entry("indirect"), source=[INDEX])
     assert not project["is_complete"]
-    assert [package.get("hashes") for package in project["packages"]] == [None, ["sha256:kept"]]
-    assert versions(project["constraints"]) == ["kept===1.0", "indirect===1.0"]
-    assert project["warnings"][0].startswith("poetry.lock does not decide the version of lib,")
+    assert project["differences"][0].startswith("poetry.lock does not decide the version of lib:")
 
 
 @cases("extras, is_complete", a_locked_extra=(["fast"], True), an_extra_that_the_lock_lacks=(["gpu"], False))
@@ -169,7 +168,7 @@ def test_a_lock_is_stale_if_it_lacks_what_a_dependencys_extra_needs(select, extr
     needs = {"fast": ["helper (>=1)", 'other ; sys_platform == "win32"'], "GPU": ["cuda (>=12)"]}
     project = select({"lib": {"version": "*", "extras": extras}}, entry(extras=needs), entry("helper"))
     assert project["is_complete"] == is_complete
-    assert ["version of cuda," in warning for warning in project["warnings"]] == [True] * (not is_complete)
+    assert ["version of cuda:" in warning for warning in project["differences"]] == [True] * (not is_complete)
 
 
 def test_a_lock_of_poetry_1_constrains_what_it_decides(select):
@@ -182,7 +181,7 @@ def test_a_lock_of_poetry_1_constrains_what_it_decides(select):
     assert (project["is_complete"], versions(project["packages"])) == (False, ["lib===2.0"])
     assert (project["packages"][0]["extras"], project["constraints"][0]["extras"]) == (["fast"], [])
     assert versions(project["constraints"]) == ["lib===2.0", "indirect===1.0"]
-    assert project["warnings"][0].startswith("poetry.lock does not decide the version of cloned, twice,")
+    assert project["differences"][0].startswith("poetry.lock does not decide the version of cloned, twice:")
 
 
 @cases(
@@ -200,14 +199,14 @@ def test_a_lock_of_poetry_1_constrains_what_it_decides(select):
 def test_without_a_lock_the_declarations_are_resolved(select, declared, expected, warning):
     project = select({"lib": declared}, source=[INDEX])
     assert not project["is_complete"] and project["packages"][0].items() >= expected.items()
-    assert [warning in text for text in project["warnings"]] == [True] * bool(warning)
+    assert [warning in text for text in project["differences"]] == [True] * bool(warning)
 
 
 def test_the_sources_keep_their_priorities(select):
     sources = [INDEX, {**INDEX, "name": "old", "secondary": True}, {**INDEX, "name": "only", "priority": "explicit"}]
     priorities = {name: source["priority"] for name, source in select({}, source=sources)["sources"].items()}
     assert priorities == {"mine": "primary", "old": "secondary", "only": "explicit"}
-    assert select({"lib": {"version": "*", "source": "pypi"}}, source=sources[2:])["warnings"] == []
+    assert select({"lib": {"version": "*", "source": "pypi"}}, source=sources[2:])["differences"] == []
 
 
 @cases(
@@ -257,17 +256,19 @@ def test_a_project_is_read_once_and_its_local_packages_are_uploaded(tmp_path, ca
     write(tmp_path / "app", files)
     write(tmp_path, {"lib/pyproject.toml": library, "uv.toml": "offline = true"})
     settings = {"project": "app", "groups": ["dev"]}
+    reasons = "poetry.lock is empty.* tool.poetry.requires-plugins, installer.no-binary in poetry.toml, "
+    with pytest.raises(
+        BadRequest, match=f"{reasons}.*system-site-packages in poetry.toml, the sources that lib declares"
+    ):
+        packages_of(tmp_path, settings, None, {})
+    (tmp_path / "app/poetry.lock").unlink()
+    write(tmp_path, {"app/pyproject.toml": PROJECT.replace("requires-plugins", "other"), "app/poetry.toml": ""})
+    write(tmp_path, {"lib/pyproject.toml": ""})
     packages = packages_of(tmp_path, settings, None, {})
     project = packages.pins["poetry"]
     assert project["directory"] == "app"
     assert {package["name"]: package.get("path") for package in project["packages"]} == {"lib": "lib", "checker": None}
     assert packages.paths == [tmp_path / "lib", tmp_path / "app/pyproject.toml"]
-    assert packages.warnings == [
-        "poetry.lock is empty, so the run takes the newest versions that fit",
-        "the run installs the Poetry project with uv, and ignores tool.poetry.requires-plugins, installer in "
-        "poetry.toml, system-site-packages in poetry.toml, the sources that lib declares",
-        "uv installs poetry.lock, and also reads the project's uv settings: offline",
-    ]
     with monkeypatch.context() as patch:
         patch.setattr(poetry.subprocess, "run", pytest.fail)
         (tmp_path / "lib").rename(tmp_path / "moved")
@@ -305,7 +306,7 @@ def test_a_declared_source_keeps_its_address_and_priority_beside_the_lock(select
 
 def test_pypi_as_the_only_source_needs_no_lock(select):
     project = select({"lib": {"version": "*", "source": "PyPI"}}, source=[{"name": "PyPI", "priority": "primary"}])
-    assert project["warnings"] == [] and "source" not in project["packages"][0]
+    assert project["differences"] == [] and "source" not in project["packages"][0]
 
 
 @cases(
@@ -332,7 +333,7 @@ def test_pypi_as_the_only_source_needs_no_lock(select):
 def test_constraints_of_an_old_lock_with(select, declared, locked, constraints, is_undecided):
     project = select(declared, *locked)
     assert (project["is_complete"], versions(project["constraints"])) == (False, constraints)
-    assert bool(project["warnings"]) == is_undecided
+    assert bool(project["differences"]) == is_undecided
 
 
 @cases("extras, names", none=([], ["always", "cpu"]), the_extra=(["gpu"], ["always", "cuda"]))
@@ -378,11 +379,11 @@ def reader(cache, monkeypatch):
     a_place_for_the_environment=({"poetry.toml": "[virtualenvs]\nin-project = true"}, ""),
     build_constraints=({"pyproject.toml": "[tool.poetry.build-constraints.lib]"}, "tool.poetry.build-constraints"),
 )
-def test_warnings_for_a_project_with(reader, tmp_path, files, unread):
+def test_what_only_poetry_can_honour_in_a_project_with(reader, tmp_path, files, unread):
     write(tmp_path, files)
     reader.project["packages"] = [{"name": "lib", "path": str(tmp_path / "lib")}]
-    _, warnings = poetry.read(tmp_path, [], [])
-    assert warnings == [f"the run installs the Poetry project with uv, and ignores {unread}"] * bool(unread)
+    with pytest.raises(BadRequest, match=f"only Poetry can honour {unread}") if unread else nullcontext():
+        assert poetry.read(tmp_path, [], []) == reader.project
 
 
 def test_a_response_is_reused_only_for_the_same_request_and_the_same_reader(reader, tmp_path, monkeypatch):
@@ -408,10 +409,10 @@ def test_a_reader_that_hangs_is_an_error_and_a_standard_specifier_needs_no_reade
         poetry.read(tmp_path, [], [])
 
 
-def test_a_local_package_without_sources_needs_no_warning(reader, tmp_path):
+def test_a_local_package_without_sources_is_accepted(reader, tmp_path):
     write(tmp_path, {"lib/pyproject.toml": "[tool.poetry]\nname = 'lib'"})
     reader.project = {"is_complete": False, "packages": [{"name": "lib", "path": str(tmp_path / "lib")}]}
-    assert poetry.read(tmp_path, [], [])[1] == []
+    assert poetry.read(tmp_path, [], []) == reader.project
 
 
 def test_the_group_dev_exists_only_if_it_is_declared():

@@ -4,7 +4,6 @@ import sys
 from contextlib import nullcontext
 from datetime import timedelta
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
@@ -374,11 +373,9 @@ def test_the_upload_records_the_command_line(run, space):
 
 
 def test_a_run_is_constrained_to_the_nodes_that_have_its_python(run, monkeypatch):
-    constraint = {"LTarget": "${attr.python}", "Operand": "=", "RTarget": "3.12"}
-    monkeypatch.setattr(python, "offers", lambda *_: ["a node"])
-    placement = SimpleNamespace(warning="", constraint=constraint, request={})
-    monkeypatch.setattr(python, "place", lambda *_, **__: placement)
-    assert constraint in run(python="3.12")["Constraints"]
+    nodes = [python.Offer("3.14.0", versions, downloads=False) for versions in (["3.14.0"], ["3.14.0", "3.12.1"])]
+    monkeypatch.setattr(python, "offers", lambda *_: nodes)
+    assert "3.12.1" in [constraint["RTarget"] for constraint in run(python="3.12")["Constraints"]]
 
 
 def prepare(client, plan=None, entries=None, shown_as="", **settings):

@@ -1,4 +1,7 @@
-"""Packages in each format that orch reads. Locally, uv or Poetry installs them into `~/venv`."""
+"""Packages in each format that orch reads. Locally, pip, uv or Poetry installs them into `~/venv`.
+
+`tests/task/packages/` has more forms of requirements, and conda's environments.
+"""
 
 import json
 import sys
@@ -38,7 +41,7 @@ class Entry(NamedTuple):
 def _feature(form, format_name, label, entries=(), **fields):
     settings = {"env": {"UV_DEFAULT_INDEX": "@INDEX@/main"}, **fields.pop("settings", {})}
     options = {"format": format_name, "entries": [Entry(*entry) for entry in entries], **fields.pop("options", {})}
-    if format_name in ("requirements.txt", "environment.yml"):
+    if format_name == "requirements.txt":
         settings["requirements"] = format_name
     elif format_name == "inline":
         options["launcher"] = ("--", "main.py")
@@ -62,7 +65,7 @@ def _mutation(random, form, format_name, name):
 
 
 def packages(random, form):
-    formats = ["pip", "requirements.txt", "environment.yml", "uv.lock", "uv.lock"]
+    formats = ["pip", "requirements.txt", "requirements.txt", "uv.lock", "uv.lock"]
     format_name = random.choice(formats + ["inline"] * (form == "script"))
     changed, *names = random.sample(PACKAGES, random.randint(2, 3))
     for name in names:
@@ -80,10 +83,6 @@ def packages(random, form):
             if random.random() < 0.5:
                 entries.append(("sources", f'{name} = {{index = "{random.choice(["cpu", "gpu"])}"}}'))
         yield _feature(form, format_name, line, entries, settings=settings)
-    if format_name == "environment.yml" and random.random() < 0.6:
-        name = random.choice(["jaxlib", "tensorflow"])
-        line = f"{name}=1.5=cuda120*"
-        yield _feature(form, format_name, line, [("conda", line)], is_plain=False, notices=[(name, "cuda120")])
     if random.random() < 0.5:
         yield _mutation(random, form, format_name, changed)
 
@@ -177,9 +176,9 @@ def install(case, files):
             added[f"lists/{section}.txt"] = "\n".join(lines(section))
     if format_name == "inline":
         added["main.py"] = f"# /// script\n# dependencies = {json.dumps(dependencies)}\n# ///\n{files['main.py']}"
-    elif format_name == "environment.yml":
-        added[format_name] = f"dependencies: {json.dumps([*lines('conda'), 'pip', {'pip': dependencies}])}\n"
-    return files | added, [*commands, f"@UV@ pip install -r {listing}", preinstalled]
+        return files | added, [*commands, "@UV@ sync --active --script main.py"]
+    install = f"{sys.executable} -m pip --python ~/venv/bin/python install --disable-pip-version-check -i @INDEX@/main"
+    return files | added, [*commands, preinstalled, f"{install} -r {listing}"]
 
 
 def _table(name, lines):
