@@ -35,7 +35,6 @@ REGRESSIONS = {
     2384: "input: slow",
     2387: "a run upgrades with pip",
     110: "a run patches",
-    771: "cuda120",
     925: "poetry.lock: path",
     1134: "poetry.lock: explicit source",
     630: "poetry.lock: source by extra",
