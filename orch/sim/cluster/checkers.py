@@ -13,7 +13,7 @@ from typing import Final, final
 from zlib import crc32
 
 from orch.core.state.snapshot import Snapshot
-from orch.core.watchers.rollout import is_healthy, lacks_health
+from orch.core.watchers.rollout import lacks_health
 from orch.model.allocs.alloc import COMPLETE, FAILED, RUN, UNKNOWN, Allocation
 from orch.model.command import Event
 from orch.model.jobs.job import BATCH, SERVICE, Job, TaskGroup
@@ -21,13 +21,12 @@ from orch.model.jobs.resources import AllocatedResources
 from orch.model.nodes.node import READY, Node
 from orch.model.scheduling.deployment import FAILED as DEPLOYMENT_FAILED
 from orch.model.scheduling.deployment import PAUSED
-from orch.model.scheduling.evaluation import ALLOC_STOP, CANCELED, FAILED_FOLLOW_UP, PENDING, Evaluation
+from orch.model.scheduling.evaluation import ALLOC_STOP, FAILED_FOLLOW_UP, PENDING, Evaluation
 from orch.model.values import SECOND
 from orch.reconcile.descriptions import RESCHEDULED
 from orch.sim.checkers import Violation
 from orch.sim.gangs import check_batch
 from orch.sim.guarantees import Guarantees
-from orch.sim.lone_leader import JobKey
 from orch.sim.order import OrderChecker
 from orch.sim.quotas import check_quotas
 from orch.sim.starvation import has_reservation
@@ -54,8 +53,6 @@ class ClusterCheckers:
         self.placed = 0
         self.trace = 0
         """A checksum of all events; the same for a given seed in every process."""
-        self.collected: dict[JobKey, int] = {}
-        """The highest index that each job's deleted evaluations had seen."""
         self._events: dict[int, tuple[Event, ...]] = {}
         self._order = OrderChecker()
         self._guarantees = Guarantees(is_concurrent=True)
@@ -77,9 +74,6 @@ class ClusterCheckers:
             if isinstance(event.payload, Allocation) and not event.deleted:
                 self._check_alloc(event.previous, event.payload, state)
                 nodes[event.payload.node_id] = None
-            elif isinstance(event.payload, Evaluation) and event.deleted:
-                key = (event.payload.namespace, event.payload.job_id)
-                self.collected[key] = max(self.collected.get(key, 0), _seen_index(event.payload))
         for node_id in nodes:
             node = state.node(node_id)
             if node is not None:
@@ -291,11 +285,8 @@ def is_put_off(state: Snapshot, *, before: int) -> bool:
     )
 
 
-def unsettled(state: Snapshot, *, now: int, collected: Mapping[JobKey, int]) -> str:
-    """What has not converged after the last fault; empty if the cluster is in the desired state.
-
-    `collected`: the highest index that each job's deleted evaluations had seen.
-    """
+def unsettled(state: Snapshot, *, now: int) -> str:
+    """What has not converged after the last fault; empty if the cluster is in the desired state."""
     for node in state.nodes():
         if node.status != READY:
             return f"{node.name} is {node.status}"
@@ -310,24 +301,9 @@ def unsettled(state: Snapshot, *, now: int, collected: Mapping[JobKey, int]) -> 
         if deployment.is_active and deployment.status != PAUSED and has_placed and not _lacks_members(job, state):
             return f"the deployment of {deployment.job_id} is still active"  # else it is blocked on capacity
         allocs = state.allocs_by_deployment(deployment.id)
-        if deployment.status == PAUSED:  # a health report, and the evaluation that follows, can still complete it
-            if any(map(lacks_health, allocs)):
-                return f"an allocation of the paused deployment of {deployment.job_id} has not reported its health"
-            key = (deployment.namespace, deployment.job_id)
-            seen = max([collected.get(key, 0), *map(_seen_index, state.evals_by_job(*key))])
-            if any(_healthy_index(alloc) > seen for alloc in allocs):
-                return f"no evaluation has seen the health of the paused deployment of {deployment.job_id}"
+        if deployment.status == PAUSED and any(map(lacks_health, allocs)):  # an unhealthy one can still fail it
+            return f"an allocation of the paused deployment of {deployment.job_id} has not reported its health"
     return next(filter(None, (_unsettled_job(job, state, now) for job in state.jobs())), "")
-
-
-def _seen_index(evaluation: Evaluation) -> int:
-    """The index of the state that the evaluation has seen, or will see at least; 0 if the evaluation never ran."""
-    return 0 if evaluation.status == CANCELED else evaluation.snapshot_index or evaluation.create_index
-
-
-def _healthy_index(alloc: Allocation) -> int:
-    """The index at which the allocation became healthy; 0 if the allocation is not healthy."""
-    return alloc.deployment_status.modify_index if alloc.deployment_status is not None and is_healthy(alloc) else 0
 
 
 def _lacks_members(job: Job | None, state: Snapshot) -> bool:

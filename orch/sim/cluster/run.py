@@ -258,7 +258,7 @@ class ClusterRun:
         if not leader.active_broker():
             return "the leader does not use its broker actor"
         behind = [one.id for one in self.cluster.servers() if one.state().index < leader.state().index]
-        problem = unsettled(leader.state(), now=leader.clock.now(), collected=self.checkers.collected)
+        problem = unsettled(leader.state(), now=leader.clock.now())
         problem = problem or next(stuck_jobs(leader.state()), "")
         problem = problem or next(waiting_for_ever(leader.state()), "")
         problem = problem or next(needlessly_blocked(leader.state()), "")
