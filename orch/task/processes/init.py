@@ -38,7 +38,8 @@ def _wait_for(child: int) -> int:
     """The child's exit code, or minus its signal."""
     if sys.platform != "linux":
         raise NotImplementedError
-    from .stopping import Stop, stop_signals  # after the fork, so that the program does not wait for the import
+    # After the fork, so that the program does not wait for the import.
+    from .stopping import Stop, session_commands, stop_signals
 
     every = signal.valid_signals()
     code: int | None = None
@@ -54,7 +55,7 @@ def _wait_for(child: int) -> int:
                     if ended[0] == child:
                         code = os.waitstatus_to_exitcode(ended[1])
         elif received.si_signo in stop_signals():
-            stop = Stop(received.si_signo, running, stop)
+            stop = Stop(received.si_signo, [*running, *session_commands()], stop)
         elif running:
             os.kill(child, received.si_signo)
     return code

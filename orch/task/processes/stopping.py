@@ -25,6 +25,9 @@ SIGQUIT = 3
 SIGKILL = 9
 SIGVTALRM = 26
 """No script traps this signal, but bash catches all fatal signals as soon as a script has a trap for EXIT."""
+SESSION_FIFO = "shell.open"
+SESSION_DESCRIPTOR = 9
+"""As in `ATTACH` of `orch/cli/commands/shell.py`."""
 SHELLS = frozenset({"sh", "ash", "bash", "busybox", "csh", "dash", "fish", "ksh", "tcsh", "zsh"})
 LAUNCHERS = frozenset({
     "accelerate", "conda", "make", "mamba", "micromamba", "pixi", "timeout", "torch.distributed.launch",
@@ -102,13 +105,18 @@ def _pipes(pid: int, *descriptors: int) -> set[str]:
     return {target for target in targets if target.startswith("pipe:")}
 
 
-def _trees(roots: Iterable[int]) -> dict[int, Process]:
-    """These processes and their descendants."""
+def _children_by_parent() -> dict[int, list[int]]:
     children: dict[int, list[int]] = {}
     with suppress(OSError):
         for name in filter(str.isdigit, os.listdir("/proc")):  # noqa: PTH208
             with suppress(OSError, IndexError):
                 children.setdefault(int(_stat(int(name))[1]), []).append(int(name))
+    return children
+
+
+def _trees(roots: Iterable[int]) -> dict[int, Process]:
+    """These processes and their descendants."""
+    children = _children_by_parent()
     processes = {}
     waiting = list(roots)
     while waiting:
@@ -122,6 +130,24 @@ def _trees(roots: Iterable[int]) -> dict[int, Process]:
 def descendants(pid: int) -> list[int]:
     """Parents come before their children."""
     return [member for member in _trees([pid]) if member != pid]
+
+
+def session_commands() -> list[int]:
+    """The commands that the user of `orch shell` has typed. Their session is no descendant of the task's first process.
+
+    The session holds a FIFO open, and runs the interactive shell, which no stop signal would end.
+    """
+    try:
+        fifo = os.stat(f"{os.environ['NOMAD_SECRETS_DIR']}/{SESSION_FIFO}")  # noqa: PTH116
+    except (KeyError, OSError):
+        return []
+    children = _children_by_parent()
+    commands = []
+    for session, shells in children.items():
+        with suppress(OSError):
+            if os.path.samestat(fifo, os.stat(f"/proc/{session}/fd/{SESSION_DESCRIPTOR}")):  # noqa: PTH116
+                commands += [command for shell in shells for command in children.get(shell, ())]
+    return commands
 
 
 def kill_tree(pid: int) -> None:

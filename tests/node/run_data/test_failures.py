@@ -128,7 +128,7 @@ def test_the_only_whole_save_outlasts_the_retries_that_cannot_load_a_later_save(
     run.start(code, group=retries(3))
     run.end("failed")
     saves = [resumed(run, 'print(read("c/last"))', row.id) for row in run.generations()]
-    assert saves == ["mixed\n", "mixed\n", "whole\n"]
+    assert saves == ["mixed\n"] * 3 + ["whole\n"]
 
 
 def test_a_save_that_was_deleted_before_a_failure_comes_back(run):
