@@ -26,7 +26,6 @@ SIGKILL = 9
 SIGVTALRM = 26
 """No script traps this signal, but bash catches all fatal signals as soon as a script has a trap for EXIT."""
 SESSION_FIFO = "shell.open"
-SESSION_DESCRIPTOR = 9
 """As in `ATTACH` of `orch/cli/commands/shell.py`."""
 SHELLS = frozenset({"sh", "ash", "bash", "busybox", "csh", "dash", "fish", "ksh", "tcsh", "zsh"})
 LAUNCHERS = frozenset({
@@ -66,8 +65,10 @@ class Process:
 
     @property
     def is_call_worker(self) -> bool:
-        """Whether this is orch's own worker, which chooses the signal for its calls."""
-        return self.name == "entry.py" and "calls" in self.words
+        """Whether this is orch's own worker, which chooses the signal for its calls, and no fork of that worker."""
+        with suppress(OSError, IndexError):
+            return self.name == "entry.py" and "calls" in self.words and Process(self.parent).words != self.words
+        return False
 
     def waits_for_child(self) -> bool:
         """Whether the main thread is blocked until a child exits, as in `subprocess.run` or `os.system`."""
@@ -97,12 +98,16 @@ def _stat(pid: int) -> list[str]:
     return _read(pid, "stat").rpartition(")")[2].split()
 
 
-def _pipes(pid: int, *descriptors: int) -> set[str]:
+def _open_files(pid: int, descriptors: Iterable[int | str]) -> set[str]:
     targets = set()
     for descriptor in descriptors:
         with suppress(OSError):
             targets.add(os.readlink(f"/proc/{pid}/fd/{descriptor}"))  # noqa: PTH115
-    return {target for target in targets if target.startswith("pipe:")}
+    return targets
+
+
+def _pipes(pid: int, *descriptors: int) -> set[str]:
+    return {target for target in _open_files(pid, descriptors) if target.startswith("pipe:")}
 
 
 def _children_by_parent() -> dict[int, list[int]]:
@@ -137,15 +142,14 @@ def session_commands() -> list[int]:
 
     The session holds a FIFO open, and runs the interactive shell, which no stop signal would end.
     """
-    try:
-        fifo = os.stat(f"{os.environ['NOMAD_SECRETS_DIR']}/{SESSION_FIFO}")  # noqa: PTH116
-    except (KeyError, OSError):
+    fifo = os.path.realpath(f"{os.environ.get('NOMAD_SECRETS_DIR')}/{SESSION_FIFO}")
+    if not os.path.exists(fifo):  # noqa: PTH110
         return []
     children = _children_by_parent()
     commands = []
     for session, shells in children.items():
         with suppress(OSError):
-            if os.path.samestat(fifo, os.stat(f"/proc/{session}/fd/{SESSION_DESCRIPTOR}")):  # noqa: PTH116
+            if fifo in _open_files(session, os.listdir(f"/proc/{session}/fd")):  # noqa: PTH208
                 commands += [command for shell in shells for command in children.get(shell, ())]
     return commands
 
