@@ -5,6 +5,7 @@ effects come out, so the same code runs in tests, in the simulators and on Ray.
 
 A package imports only from the rows below its own, which `lint-imports` checks:
 
+    job_state                                                     what became of a job, for every client
     serving                                                       the requests and replicas of endpoints
     operations                                                    a user's write, as Raft commands
     scheduling                                                    an evaluation, as a plan

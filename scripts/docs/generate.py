@@ -8,6 +8,7 @@ from pathlib import Path
 from orch.drivers.configs import CONFIGS
 from orch.drivers.schema import HARMLESS
 from orch.drivers.schema import Field as ConfigField
+from orch.model.jobs.state import MEANINGS
 from orch.model.spec.intake.superseded import SUCCESSORS
 from orch.model.spec.schema import SCHEMA, Field
 from orch.model.spec.validate.unsupported import ONLY_CONSUL, REJECTED, REPORTED_ELSEWHERE
@@ -106,11 +107,20 @@ def _configuration_page() -> str:
     return option_reference.PAGE.read_text().partition(option_reference.START)[0] + option_reference.reference()
 
 
+def _status_page() -> str:
+    """The page with its table of states written anew."""
+    head = "| State | The job |\n|---|---|\n"
+    before, _, table = (DOCS / "reference/status.md").read_text().partition(head)
+    rows = "".join(f"| `{state}` | {meaning} |\n" for state, meaning in MEANINGS.items())
+    return before + head + rows + table[table.index("\n\n") + 1 :]
+
+
 PAGES: Mapping[str, Callable[[], str]] = {
     "reference/job.md": job_page,
     "reference/python.md": python_reference.render,
     "reference/cli.md": cli_reference.render,
     "reference/configuration.md": _configuration_page,
+    "reference/status.md": _status_page,
 }
 
 if __name__ == "__main__":

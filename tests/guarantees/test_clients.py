@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from orch.sdk.jobs.progress import Progress
+from orch.core.job_state.state import job_state
 from tests.support.checker.actions import play, started
 from tests.support.checker.scopes import Scope
 from tests.support.checker.world import World
@@ -15,21 +15,8 @@ def followed_deployment(world: World) -> str:
     return max(requested, key=lambda evaluation: evaluation.create_index).deployment_id
 
 
-def progress_of(world: World) -> Progress:
-    job, deployment = world.job, world.deployment
-    allocs = [
-        {
-            "Name": alloc.name,
-            "TaskGroup": alloc.task_group,
-            "JobVersion": alloc.job_version,
-            "CreateIndex": alloc.create_index,
-            "DesiredStatus": alloc.desired_status,
-            "ClientStatus": alloc.client_status,
-        }
-        for alloc in world.allocs()
-    ]
-    latest = {"JobVersion": deployment.job_version, "JobCreateIndex": job.create_index, "Status": deployment.status}
-    return Progress(job.model_dump(by_alias=True), (), allocs, latest)
+def has_reached(world: World, goal: str) -> bool:
+    return job_state(world.state, world.job, world.now).goals[goal].reach == "reached"
 
 
 @pytest.mark.parametrize(
@@ -54,17 +41,17 @@ def test_no_client_waits_for_a_deployment_at_a_count_of_zero() -> None:
     world.ask("job.register", Job=world.scope.job("good-1", 0))
     world.settle()
     assert followed_deployment(world) == ""
-    assert progress_of(world).has_reached("healthy")
+    assert has_reached(world, "healthy")
 
 
 def test_service_that_was_scaled_down_after_a_bad_release_is_running() -> None:
     world = play(started(Scope(count=3, cpu=900)), "submit sick", "wait", "scale 2", "submit good")
-    assert not progress_of(world).has_reached("running")
+    assert not has_reached(world, "running")
     play(world, "wait")
     assert [alloc.name for alloc in world.running()] == ["app.a[0]", "app.a[1]"]
-    assert progress_of(world).has_reached("running")
+    assert has_reached(world, "running")
 
 
 def test_no_client_waits_for_a_group_that_is_left_out() -> None:
     world = play(started(Scope(groups=2, cpu=900)), "submit bad", "wait", "edit good", "wait")
-    assert progress_of(world).has_reached("running")
+    assert has_reached(world, "running")

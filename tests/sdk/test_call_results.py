@@ -8,7 +8,6 @@ import pickle
 import re
 import sys
 import time
-from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
@@ -261,7 +260,7 @@ def test_each_interrupted_wait_says_how_to_rejoin_its_job(space, monkeypatch):
         raise KeyboardInterrupt
 
     job, call = map_of(space, 1), KeptCall(space.client, "run", space.name, position=0)
-    monkeypatch.setattr(JobHandle, "_progress", interrupt)
+    monkeypatch.setattr(JobHandle, "_state", interrupt)
     monkeypatch.setattr(OutcomeReader, "read_call", interrupt)
     monkeypatch.setattr(handle, "follow_logs", interrupt)
     for wait, method in (
@@ -380,8 +379,8 @@ def test_a_wait_continues_through_an_outage_until_its_own_timeout(space, monkeyp
     monkeypatch.setattr(retries, "RETRY_SECONDS", 0)
     job = space.register()
     space.stop(job)
-    responses = [Unavailable("no leader"), Unavailable("no leader"), job._progress()]
-    job._progress = lambda *_: in_turn(responses)
+    responses = [Unavailable("no leader"), Unavailable("no leader"), job._state()]
+    job._state = lambda *_: in_turn(responses)
     with pytest.raises(Timeout, match="was not seen complete after 0 s: no leader"):
         job.wait("complete", 0)
     with pytest.raises(OrchError, match="it was stopped"):
@@ -392,18 +391,9 @@ def test_a_wait_continues_through_an_outage_until_its_own_timeout(space, monkeyp
 def test_a_wait_for_capacity_gives_its_reason_once(space, monkeypatch, caplog, seconds, warnings):
     monkeypatch.setattr(handle, "QUIET_SECONDS", seconds)
     job = space.register()
-    wait_until(lambda: job._progress()[0].unplaced)
+    wait_until(lambda: job.state()["UnplacedEvalID"])
     list(itertools.islice(job._watch("running", 60, time.monotonic(), blocks=False), 3))
     assert caplog.text.count("job 'run' is waiting: nothing was placed yet") == warnings
-
-
-@cases("goal, followed", health=("healthy", 7), a_start=("running", 0))
-def test_only_a_wait_for_health_blocks_on_the_deployment(goal, followed):
-    job, asked = JobHandle(orch.Client("http://127.0.0.1:1"), "web"), []
-    progress = SimpleNamespace(job={}, is_waiting=False, rollout_index=7, dead_end=lambda _: "")
-    job._progress = lambda index, _, rollout_index: asked.append((index, rollout_index)) or (progress, 5)
-    list(itertools.islice(job._watch(goal, 60, time.monotonic()), 2))
-    assert asked == [(0, 0), (5, followed)]
 
 
 def test_a_garbage_collected_job_gets_no_cancellation_and_no_retry(space):

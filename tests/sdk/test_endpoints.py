@@ -136,10 +136,11 @@ def test_a_release_warns_if_requests_may_pause(serve, monkeypatch, caplog, earli
 
 def test_serve_follows_the_release_that_it_has_submitted(space, tmp_path, monkeypatch):
     followed = []
-    monkeypatch.setattr(serving, "follow_release", lambda endpoint, release, _: followed.append((endpoint, release)))
+    monkeypatch.setattr(serving, "follow_release", lambda endpoint, _: followed.append(endpoint))
     settings = {"cluster": orch.Cluster(space.client), "namespace": space.name, "working_dir": tmp_path}
     endpoint = orch.serve("app", name="chat", network="host", **settings)
-    assert followed == [(endpoint, run_blocks.release_in(endpoint.job.describe()))]
+    assert followed == [endpoint]
+    assert endpoint.job.submitted_index == endpoint.job.describe()["JobModifyIndex"]
 
 
 def test_scaling_does_not_undo_a_change_that_came_between(serve, monkeypatch):

@@ -4,7 +4,6 @@ import asyncio
 import sys
 import time
 import traceback
-from types import SimpleNamespace
 
 import pytest
 
@@ -35,7 +34,7 @@ def test_a_failure_has_its_reason_once_and_the_end_of_stderr(node_space):
 
 def test_a_timeout_says_what_keeps_the_job_off_the_nodes(node_space):
     job = node_space.register(task={"Resources": {"CPU": 20, "MemoryMB": 1 << 24}})
-    wait_until(lambda: job._progress()[0].unplaced)
+    wait_until(lambda: job.state()["UnplacedEvalID"])
     with pytest.raises(Timeout, match=r"(?s)nothing was placed yet.*group 'g' has 1 unplaced allocation.*memory"):
         job.wait("running", 0)
 
@@ -45,7 +44,7 @@ def test_a_timeout_names_an_exhausted_quota(node_space):
     node_space.client.put("/v1/quota", {"Name": "small", "Limits": [limit]})
     node_space.client.put(f"/v1/namespace/{node_space.name}", {"Name": node_space.name, "Quota": "small"})
     job = node_space.register()
-    wait_until(lambda: job._progress()[0].unplaced)
+    wait_until(lambda: job.state()["UnplacedEvalID"])
     with pytest.raises(Timeout, match=r"quota is exhausted: .*memory"):
         job.wait("running", 0)
 
@@ -53,7 +52,7 @@ def test_a_timeout_names_an_exhausted_quota(node_space):
 def test_a_timeout_shows_why_a_task_restarts(node_space):
     restart = {"RestartPolicy": {"Attempts": 1, "Mode": "fail", "Delay": HOUR, "Interval": 24 * HOUR}}
     job = node_space.register(script="echo no GPU >&2; exit 3", group=restart)
-    wait_until(lambda: job._progress()[0].culprit)
+    wait_until(lambda: job.state()["Fault"])
     with pytest.raises(Timeout, match=r"(?s)run\.g\[0\]: task 'main': Exit Code: 3.*\nno GPU$"):
         job.wait("complete", 0)
     node_space.stop(job)
@@ -158,7 +157,7 @@ def explanation(name, missing):
 )
 def test_the_state_has_the_placement_report_of_the_jobs_namespace(report, text):
     job = JobHandle(ScriptedClient(report), "run", "vision")
-    progress = SimpleNamespace(newest=[], description="", unplaced={"ID": "e", "FailedTGAllocs": {}}, culprit=None)
+    progress = {"Slots": None, "Description": "", "ExhaustedQuota": None, "UnplacedEvalID": "e", "Fault": None}
     assert state_text(job, progress) == f"nothing was placed yet{text}"
     assert [params["namespace"] for _, params in job.client.sent] == ["vision"]
 
@@ -179,7 +178,7 @@ def test_a_submission_succeeds_although_its_inputs_cannot_be_listed(fields, inpu
 def test_a_replaced_submission_is_reported_with_its_own_failure(node_space):
     job = node_space.register(script="echo no GPU >&2; exit 3")
     job.submitted_index = job.describe()["JobModifyIndex"]
-    wait_until(lambda: job._progress()[0].culprit)
+    wait_until(lambda: job.state()["Fault"])
     node_space.register()
     with pytest.raises(OrchError, match=r"(?s)version 1 replaced it; run\.g\[0\].*\nno GPU$"):
         job.wait("complete", 60)

@@ -9,16 +9,8 @@ import pytest
 
 from orch.sdk.client.sync_client import Client
 from orch.sdk.jobs import handle
-from orch.sdk.jobs.progress import Progress
 from tests.support.cluster import local_cluster, until
 from tests.support.secured import job_of, shell_task
-
-
-@pytest.mark.parametrize(("version", "status", "index"), [(1, "running", 7), (1, "successful", 0), (0, "running", 0)])
-def test_only_the_running_deployment_of_the_present_version_is_followed(version: int, status: str, index: int) -> None:
-    job = {"Version": 1, "CreateIndex": 2, "Type": "service", "TaskGroups": [{"Name": "g", "Count": 1}]}
-    deployment = {"JobVersion": version, "JobCreateIndex": 2, "Status": status, "ModifyIndex": 7}
-    assert Progress(job, (), (), deployment).rollout_index == index
 
 
 async def test_a_wait_for_health_ends_without_a_poll(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,4 +1,4 @@
-"""When the wait for a release ends, and what it says meanwhile. The test scripts the states of the rollout."""
+"""When the wait for a release ends, and what it says meanwhile. The test scripts the servers' records."""
 
 from types import SimpleNamespace
 
@@ -6,72 +6,67 @@ import pytest
 
 from orch.core.lifecycle import events as task_events
 from orch.core.lifecycle.alloc import AllocMachine
+from orch.model.allocs.alloc import AllocDeploymentStatus, TaskEvent, TaskState
 from orch.model.errors import OrchError, Unavailable
 from orch.model.jobs.job import Task, TaskGroup
 from orch.model.jobs.policies import RestartPolicy
+from orch.model.scheduling.deployment import Deployment, GroupDeployment
 from orch.model.values import MINUTE, SECOND
 from orch.sdk.endpoint import serving
 from orch.sdk.jobs.handle import JobHandle
-from orch.sdk.jobs.progress import Progress
 from orch.sdk.launch import retries
 from orch.server.api.encoding.wire import full
 from tests.sdk.scripted_logs import in_turn
 from tests.support import run_blocks
 from tests.support.cases import cases
+from tests.support.job_views import state_of
+from tests.support.state_commands import make_alloc, make_eval, make_job
 
 SUBMITTED = 10
 """The job's modify index after the submission, which made version 1."""
-BLOCKED = [{"Status": "blocked"}]
+BLOCKED = [make_eval("blocked", "chat", status="blocked")]
 
 
 class StillWaiting(Exception):
     """The wait has asked for a state after the last one."""
 
 
-def job(release="new", least=1, **fields):
-    return {
-        "Type": "service",
-        "Version": 1,
-        "CreateIndex": 1,
-        "JobModifyIndex": SUBMITTED,
-        "Status": "running",
-        "Stop": False,
-        "Meta": None,
-        "TaskGroups": [{"Name": "main", "Count": 2}],
-        "Orch": {"Endpoint": {"MinReplicas": least, "Check": "/health", "Port": 0}, **run_blocks.endpoint(release)},
-        **fields,
+def job(release="new", least=1, check="/health", port=0, **fields):
+    options = {"Endpoint": {"MinReplicas": least, "Check": check, "Port": port}, **run_blocks.endpoint(release)}
+    usual = {"Version": 1, "CreateIndex": 1, "JobModifyIndex": SUBMITTED, "Status": "running", "Orch": options}
+    return make_job("chat", **{**usual, **fields})
+
+
+def deployment(status, version=1, **group):
+    identity = {"id": "d", "namespace": "default", "job_id": "chat", "job_create_index": 1, "job_version": version}
+    groups = {"api": GroupDeployment(**group)}
+    return Deployment(status=status, status_description=f"it is {status}", task_groups=groups, **identity)
+
+
+def replica(healthy=True, events=(), name="replica1", **fields):
+    noted = tuple(TaskEvent(type="Driver", display_message=text) for text in events)
+    usual = {
+        "job_create_index": 1,
+        "create_index": SUBMITTED + 2,
+        "job_version": 1,
+        "client_status": "running",
+        "deployment_status": AllocDeploymentStatus(healthy=healthy),
+        "task_states": {"main": TaskState(started_at=1, events=noted)},
     }
-
-
-def deployment(status, index=SUBMITTED + 1, version=1, **group):
-    groups = {"main": {"Promoted": False, "PlacedCanaries": None, **group}}
-    fields = {"CreateIndex": index, "JobVersion": version, "TaskGroups": groups}
-    return {"ID": "d", "Status": status, "StatusDescription": f"it is {status}", **fields}
-
-
-def replica(healthy=True, events=(), **fields):
-    noted = [{"Type": "Driver", "DisplayMessage": text} for text in events]
-    state = {"Failed": False, "Restarts": 0, "StartedAt": "2026-01-01T00:00:00Z", "Events": noted}
-    return {
-        "ID": "replica1",
-        "Name": "chat.main[0]",
-        "TaskGroup": "main",
-        "CreateIndex": SUBMITTED + 2,
-        "JobVersion": 1,
-        "DesiredStatus": "run",
-        "ClientStatus": "running",
-        "DeploymentStatus": None if healthy is None else {"Healthy": healthy, "Canary": False},
-        "TaskStates": {"main": state},
-        **fields,
-    }
+    return make_alloc(name, "chat", **{**usual, **fields})
 
 
 def old_replica(**fields):
-    return replica(**{"ID": "replica0", "CreateIndex": 2, "JobVersion": 0, **fields})
+    return replica(**{"name": "replica0", "create_index": 2, "job_version": 0, **fields})
 
 
-def state(*deployments, allocs=(), evals=(), **fields):
-    return Progress(job(**fields), evals, allocs), list(deployments)
+def state(*deployments, allocs=(), evals=(), then=None, **fields):
+    """What the servers say of the submitted release. `then` is the release of a later version."""
+    submitted = job(**fields)
+    versions = [job("old", check="/earlier", Version=0, JobModifyIndex=1, Stable=True), submitted]
+    if then:
+        versions.append(job(then, check="/earlier", Version=2, JobModifyIndex=SUBMITTED + 9))
+    return full(state_of(*versions, submitted=submitted, allocs=allocs, evals=evals, deployments=deployments))
 
 
 class ScriptedJob(JobHandle):
@@ -79,17 +74,10 @@ class ScriptedJob(JobHandle):
         super().__init__(SimpleNamespace(), "chat", "default", submitted_index=SUBMITTED)
         self._states = list(states)
 
-    def _progress(self, *_):
+    def _state(self, *_):
         if not self._states:
             raise StillWaiting
-        self.progress, self._deployments = self._states.pop(0)
-        return self.progress, 1
-
-    def _read(self, request):
-        return self._deployments
-
-    def _get(self):
-        return self.progress.job
+        return self._states.pop(0), 1
 
 
 @pytest.fixture
@@ -100,11 +88,9 @@ def follow(monkeypatch):
 
     def follow(*states):
         scripted, told, syncs = ScriptedJob(states), [], []
-        allocs = SimpleNamespace(send=lambda _: scripted.progress.allocs)
-        monkeypatch.setattr(serving.api, "get_deployment_allocations", lambda *_, **__: allocs)
         endpoint = SimpleNamespace(job=scripted, _status=lambda sync: syncs.append(sync))
         try:
-            serving.follow_release(endpoint, "new", told.append)
+            serving.follow_release(endpoint, told.append)
         except StillWaiting:
             return "waits", told
         except OrchError as error:
@@ -119,20 +105,20 @@ def follow(monkeypatch):
     "now, end",
     its_deployment_has_succeeded=(state(deployment("successful")), "ready"),
     its_deployment_runs=(state(deployment("running"), allocs=[replica()]), "waits"),
-    an_earlier_deployment_has_succeeded=(state(deployment("successful", SUBMITTED)), "waits"),
-    an_earlier_deployment_has_failed=(state(deployment("failed", SUBMITTED)), "waits"),
-    a_later_release_has_succeeded=(state(deployment("successful"), release="later"), "another version has replaced it"),
+    an_earlier_deployment_has_succeeded=(state(deployment("successful", version=0)), "waits"),
+    an_earlier_deployment_has_failed=(state(deployment("failed", version=0)), "waits"),
+    a_later_release_has_succeeded=(state(deployment("successful"), then="later"), "another version has replaced it"),
     the_job_was_stopped=(state(Stop=True), "the job was stopped"),
     the_job_has_ended=(state(Status="dead", StatusDescription="an input is gone"), "an input is gone"),
     only_further_replicas_lack_room=(state(allocs=[replica()], evals=BLOCKED), "ready"),
-    a_draining_old_replica=(state(allocs=[replica(), old_replica(DesiredStatus="stop")], evals=BLOCKED), "ready"),
-    a_failed_old_replica=(state(allocs=[replica(), old_replica(ClientStatus="failed")], evals=BLOCKED), "ready"),
+    a_draining_old_replica=(state(allocs=[replica(), old_replica(desired_status="stop")], evals=BLOCKED), "ready"),
+    a_failed_old_replica=(state(allocs=[replica(), old_replica(client_status="failed")], evals=BLOCKED), "ready"),
     the_minimum_lacks_room=(state(allocs=[replica()], evals=BLOCKED, least=2), "waits"),
     no_replica_has_room=(state(evals=BLOCKED, least=0), "waits"),
     the_only_replica_is_starting=(state(allocs=[replica(None)], evals=BLOCKED), "waits"),
     an_old_replica_still_serves=(state(allocs=[replica(), old_replica()], evals=BLOCKED), "waits"),
-    the_old_release_has_started_a_replica=(state(allocs=[old_replica(CreateIndex=20)], evals=BLOCKED), "waits"),
-    an_old_replica_got_the_version_in_place=(state(allocs=[old_replica(JobVersion=1)], evals=BLOCKED), "waits"),
+    the_old_release_has_started_a_replica=(state(allocs=[old_replica(create_index=20)], evals=BLOCKED), "waits"),
+    an_old_replica_got_the_version_in_place=(state(allocs=[old_replica(job_version=1)], evals=BLOCKED), "waits"),
 )
 def test_when_a_release_is_ready(follow, now, end):
     assert follow(now)[0] == end
@@ -140,8 +126,9 @@ def test_when_a_release_is_ready(follow, now, end):
 
 @pytest.mark.parametrize("is_reverted", [False, True])
 def test_a_failed_release_shows_the_replica_at_fault(follow, is_reverted):
-    reverted = {"release": "old", "Version": 2} if is_reverted else {}
-    message, _ = follow(state(deployment("failed"), allocs=[old_replica(), replica(False)], **reverted))
+    message, _ = follow(
+        state(deployment("failed"), allocs=[old_replica(), replica(False)], then="old" if is_reverted else None)
+    )
     assert message.startswith(
         "it is failed\nreplica replica1: did not pass the check /health on port $PORT within start_timeout\n"
         "the end of its stdout:\nfirst\nstdout of replica1\nthe end of its stderr:\nfirst\nstderr of replica1"
@@ -184,14 +171,13 @@ def test_a_failed_release_names_the_cause(follow, steps, reason):
     machine = AllocMachine(group, "service", now=MINUTE, draw=lambda: 0.0)
     for minutes, step in enumerate([AllocMachine.begin, *steps], 1):
         step(machine, minutes * MINUTE)
-    culprit = replica(False, TaskStates=full(machine.states))
+    culprit = replica(False, task_states=machine.states)
     message, _ = follow(state(deployment("failed"), allocs=[culprit]))
     assert message.splitlines()[1] == f"replica replica1: {reason}"
 
 
 def test_a_failed_release_names_a_cause_that_no_task_event_has(follow):
-    how = {"Reason": "lost", "Task": "", "Message": "its node is down"}
-    message, _ = follow(state(deployment("failed"), allocs=[replica(False, ClientStatus="lost", Termination=how)]))
+    message, _ = follow(state(deployment("failed"), allocs=[replica(False, client_status="lost")]))
     assert message.splitlines()[1] == "replica replica1: it is lost: its node is down"
 
 
@@ -200,12 +186,12 @@ def test_a_failed_release_names_a_cause_that_no_task_event_has(follow):
     a_pause=(state(deployment("paused"), allocs=[replica(None)]), "it is paused"),
     no_starting_replica=(state(allocs=[replica()]), "Waiting for the rollout: 1 running"),
     a_drain=(
-        state(allocs=[replica(None, ClientStatus="pending"), old_replica(DesiredStatus="stop")]),
+        state(allocs=[replica(None, client_status="pending"), old_replica(desired_status="stop")]),
         "Waiting for an old replica to finish its open requests, for at most -drain-timeout",
     ),
     a_start=(
         state(
-            allocs=[replica(None, ["Received", "Pulling"], ClientStatus="pending"), old_replica(DesiredStatus="stop")]
+            allocs=[replica(None, ["Received", "Pulling"], client_status="pending"), old_replica(desired_status="stop")]
         ),
         "Waiting for replica replica1 to start: Pulling",
     ),
@@ -213,18 +199,15 @@ def test_a_failed_release_names_a_cause_that_no_task_event_has(follow):
         state(
             deployment("running"),
             allocs=[
-                replica(None, ID="replica2", ClientStatus="failed"),
-                replica(None, ClientStatus="pending"),
-                old_replica(DesiredStatus="stop", ClientStatus="complete"),
+                replica(None, name="replica2", client_status="failed"),
+                replica(None, client_status="pending"),
+                old_replica(desired_status="stop", client_status="complete"),
             ],
         ),
         "Waiting for replica replica1 to start",
     ),
     a_port_without_a_check=(
-        state(
-            allocs=[replica(None)],
-            Orch={"Endpoint": {"MinReplicas": 1, "Check": "", "Port": 8000}, **run_blocks.endpoint("new")},
-        ),
+        state(allocs=[replica(None)], check="", port=8000),
         "Waiting for replica replica1 to respond to / without a server error on port 8000; "
         "its log ends with: stderr of replica1",
     ),
@@ -237,9 +220,9 @@ def test_a_long_wait_tells_its_reason_once(follow, now, text):
     assert follow(now, now) == ("waits", [text])
 
 
-@cases("canaries, count", without_a_canary=(None, 1), with_a_canary=(["replica1"], 0))
+@cases("canaries, count", without_a_canary=((), 1), with_a_canary=(("replica1",), 0))
 def test_a_rollout_without_room_for_a_canary_gets_one_warning(follow, caplog, canaries, count):
-    promoted = state(deployment("running", Promoted=True, PlacedCanaries=canaries))
+    promoted = state(deployment("running", promoted=True, placed_canaries=canaries))
     follow(state(deployment("running")))
     assert serving.NO_ROOM not in caplog.messages
     follow(promoted, promoted)
@@ -247,8 +230,8 @@ def test_a_rollout_without_room_for_a_canary_gets_one_warning(follow, caplog, ca
 
 
 def test_a_replica_that_has_exited_is_shown_with_its_own_error(follow):
-    exited = {"Failed": True, "Restarts": 0, "Events": [{"Type": "Terminated", "DisplayMessage": "Exit Code: 3"}]}
-    message, _ = follow(state(deployment("failed"), allocs=[replica(False, TaskStates={"main": exited})]))
+    exited = TaskState(failed=True, events=(TaskEvent(type="Terminated", display_message="Exit Code: 3"),))
+    message, _ = follow(state(deployment("failed"), allocs=[replica(False, task_states={"main": exited})]))
     assert message.splitlines()[1] == "replica replica1: task 'main': Exit Code: 3"
 
 
@@ -266,25 +249,18 @@ def test_a_wait_for_capacity_is_a_warning(follow, caplog):
     assert caplog.messages == ["Waiting for the rollout: nothing was placed yet; the queue is held"]
 
 
-def test_the_wait_blocks_on_the_running_deployment_and_continues_after_an_outage(monkeypatch):
-    def progress(index, seconds, rollout_index):
-        asked.append((index, rollout_index))
-        return in_turn(responses)
-
+def test_the_wait_blocks_on_the_state_and_continues_after_an_outage(monkeypatch):
     monkeypatch.setattr(retries, "PAUSE_SECONDS", 0)
-    rolling = Progress(job(), (), (), {**deployment("running"), "JobCreateIndex": 1, "ModifyIndex": 17})
-    responses, asked = [(rolling, 5), Unavailable("no leader"), StillWaiting()], []
+    responses, asked = [(state(), 5), Unavailable("no leader"), StillWaiting()], []
     scripted = ScriptedJob([])
-    scripted._progress, scripted._deployments = progress, []
+    scripted._state = lambda index, seconds: asked.append(index) or in_turn(responses)
     with pytest.raises(StillWaiting):
-        serving.follow_release(SimpleNamespace(job=scripted), "new", print)
-    assert asked == [(0, 0), (5, 17), (5, 17)]
+        serving.follow_release(SimpleNamespace(job=scripted), print)
+    assert asked == [0, 5, 5]
 
 
 def test_a_reverted_release_is_described_with_its_own_check(follow):
-    earlier_block = {"Endpoint": {"MinReplicas": 1, "Check": "/earlier", "Port": 0}, **run_blocks.endpoint("old")}
-    reverted = {"Version": 2, "JobModifyIndex": SUBMITTED + 9, "Orch": earlier_block}
-    message, _ = follow(state(), state(deployment("failed"), allocs=[replica(False)], **reverted))
+    message, _ = follow(state(deployment("failed"), allocs=[replica(False)], then="old"))
     assert "did not pass the check /health" in message
 
 
@@ -296,20 +272,20 @@ def test_an_empty_log_is_left_out(follow, monkeypatch):
 
 
 def test_the_first_reason_comes_early_and_later_reasons_come_at_intervals(follow, monkeypatch):
-    def progress(scripted, *_, read=ScriptedJob._progress):
+    def progress(scripted, *_, read=ScriptedJob._state):
         clock.now += 4
         return read(scripted)
 
     clock = SimpleNamespace(now=0, monotonic=lambda: clock.now)
     monkeypatch.setattr(serving, "time", clock)
     monkeypatch.setattr(serving, "REMINDER_SECONDS", 15)
-    monkeypatch.setattr(ScriptedJob, "_progress", progress)
-    states = (state(allocs=[replica(None, [f"at {now}"], ClientStatus="pending")]) for now in range(4, 28, 4))
+    monkeypatch.setattr(ScriptedJob, "_state", progress)
+    states = (state(allocs=[replica(None, [f"at {now}"], client_status="pending")]) for now in range(4, 28, 4))
     assert [text.rpartition(": ")[2] for text in follow(*states)[1]] == ["at 4", "at 20"]
 
 
-@cases("states", no_task_states=None, no_events={"main": {"Events": None}})
+@cases("states", no_task_states={}, no_events={"main": TaskState()})
 def test_a_replica_that_its_node_has_not_seen_is_awaited(follow, states):
-    starting = replica(None, ClientStatus="pending", TaskStates=states)
-    alone, after_a_drain = state(allocs=[starting]), state(allocs=[starting, old_replica(DesiredStatus="stop")])
+    starting = replica(None, client_status="pending", task_states=states)
+    alone, after_a_drain = state(allocs=[starting]), state(allocs=[starting, old_replica(desired_status="stop")])
     assert [text.split()[2] for text in follow(alone, after_a_drain)[1]] == ["replica", "an"]

@@ -235,7 +235,7 @@ def _stop_and_wait(call: Call, job: JobHandle) -> None:
     job.stop()
     began = time.monotonic()
     has_explained = False
-    while any(alloc["ClientStatus"] == "running" for alloc in job._allocations()):
+    while not job._state()[0]["IsFinished"]:
         if not has_explained and time.monotonic() - began > QUIET_STOP_SECONDS:
             call.warn("Waiting for the run to stop. After another Ctrl-C the run stops in the background")
             has_explained = True

@@ -52,13 +52,13 @@ def serve(call: Call) -> int:
         raise call.usage_error("Name the endpoint with -name, before the program")
     program, *args = call.args
     try:
-        endpoint, release = submit_release(cast(ServeSettings, settings_of(call, _SETTINGS)), program, args)
+        endpoint = submit_release(cast(ServeSettings, settings_of(call, _SETTINGS)), program, args)
     except TypeError as error:
         raise Failure(f"Error: {error}") from None
     name = endpoint.job.id
     try:
         if not call.on("detach"):
-            follow_release(endpoint, release, call.warn)
+            follow_release(endpoint, call.warn)
     except KeyboardInterrupt:
         call.warn(f"The rollout continues: see `{call.command_for('job status', name)}`")
         return INTERRUPTED

@@ -14,7 +14,8 @@ from orch.cli.display.run_summary import listed_command
 from orch.cli.display.terminal import one_line
 from orch.cli.runs.run_fit import shortage
 from orch.model.errors import OrchError
-from orch.model.runs.listing import JobListing, ListedJob, plain_state
+from orch.model.jobs.state import State
+from orch.model.runs.listing import JobListing, ListedJob
 from orch.sdk.client import api
 
 SHOWN_UNFINISHED: Final = 50
@@ -65,7 +66,7 @@ def job_table(call: Call, jobs: Sequence[ListedJob]) -> str:
 
 def _shortages(call: Call, jobs: Sequence[ListedJob]) -> dict[tuple[str, str], str]:
     """What the runs that cannot fit need, with numbers, by namespace and ID. Each run costs a request."""
-    unfit = [job for job in jobs if job.is_run and job.state == plain_state("infeasible")]
+    unfit = [job for job in jobs if job.is_run and job.state == State.CANNOT_FIT]
     shortages = {}
     with suppress(OrchError):  # a token that may not read nodes gets the scheduler's message
         nodes = api.get_nodes(resources=True).send(call.client) if unfit else []

@@ -23,7 +23,6 @@ from orch.model.spec.python.run_settings import ProgramSettings
 from orch.sdk.array.item_results import Item
 from orch.sdk.function.results import RemoteError
 from orch.sdk.jobs.handle import JobHandle
-from orch.sdk.jobs.progress import OVER
 from orch.sdk.jobs.stored_files import files_note
 from orch.sdk.progress_bar import ProgressBar
 from orch.task.processes.standard_input import unread_bytes
@@ -96,7 +95,7 @@ def _left_note(job: JobHandle, top: Path, declared: Sequence[str]) -> str:
     besides = [Path(os.path.relpath(path, top)).as_posix() for path in declared]
     with suppress(OrchError):  # only a hint depends on the responses
         for state in job._watch("complete", EXIT_SECONDS, time.monotonic()):
-            if all(alloc["ClientStatus"] in OVER for alloc in state.allocs):
+            if state["IsFinished"]:
                 break
         return files_note(job.client, (job.namespace, job.id), besides)
     return ""

@@ -15,13 +15,13 @@ from orch.cli.command import Call
 from orch.cli.runs import run_fit
 from orch.model import responses
 from orch.model.errors import Forbidden, OrchError, SystemFailure
+from orch.model.jobs.state import State
 from orch.model.spec.python.run_settings import RunSettings
 from orch.model.util.sizes import MHZ_PER_CPU
 from orch.sdk.client import api
 
 if TYPE_CHECKING:
     from orch.sdk.jobs.handle import JobHandle
-    from orch.sdk.jobs.progress import Progress
 
 PLACEMENT_SECONDS: Final = 3.0
 """How long a warning waits for the scheduler."""
@@ -30,9 +30,6 @@ QUIET_START_SECONDS: Final = 10.0
 POLL_SECONDS: Final = 0.05
 WAITING_POLL_SECONDS: Final = 2.0
 QUEUE_POLL_SECONDS: Final = 1.0
-_NEVER: Final = (None, "0001-01-01T00:00:00Z")
-INFEASIBLE: Final = "infeasible"
-"""A reason of the queue. Its module imports the job model, which takes longer than a small run."""
 _OUTAGE: Final = "outage"
 _SCHEDULING: Final = "waiting for the scheduler"
 _PREPARING: Final = "a node is preparing the run"
@@ -69,20 +66,18 @@ def _announce_overflow(call: Call, job: JobHandle, *, has_devices: bool, into: E
 def warn_if_unfit(call: Call, job: JobHandle) -> None:
     """Say so if the ready nodes could not hold the run even if they were empty."""
     with suppress(OrchError):  # the run is submitted, whatever becomes of this warning
-        if _await_scheduler(job) and (queued := _queued(job)) and queued["Reason"] == INFEASIBLE:
+        if _after_scheduler(job)["State"] == State.CANNOT_FIT:
             call.warn(_why_unfit(call, job))
 
 
-def _await_scheduler(job: JobHandle) -> bool:
-    """Wait briefly for the scheduler's first attempt. Returns whether that attempt has left work unplaced."""
+def _after_scheduler(job: JobHandle) -> responses.JobState:
+    """The job's state after a brief wait for the scheduler's first attempt."""
     deadline = time.monotonic() + PLACEMENT_SECONDS
-    with suppress(OrchError):
-        while True:
-            evaluations = job._read(api.get_job_evaluations)
-            if all(one["Status"] != "pending" for one in evaluations) or time.monotonic() > deadline:
-                return any(one.get("FailedTGAllocs") for one in evaluations)
-            time.sleep(POLL_SECONDS)
-    return False
+    index = 0
+    while True:
+        state, index = job._state(index, deadline - time.monotonic())
+        if state["Slots"] or state["IsWaiting"] or state["Reason"] or time.monotonic() > deadline:
+            return state
 
 
 @final
@@ -155,17 +150,15 @@ def _await_start(call: Call, job: JobHandle, line: _DrawnLine | _LoggedLines) ->
     index, seconds, shown = 0, POLL_SECONDS, ""
     while True:
         try:
-            progress, index = job._progress(index, seconds)
-            states = [state for alloc in progress.allocs for state in (alloc["TaskStates"] or {}).values()]
-            if any(state["State"] == "running" or state["StartedAt"] not in _NEVER for state in states):
-                return True
-            if progress.job["Status"] == "dead" or progress.job["Stop"]:
-                return False
-            reason = _reason(job, progress)
+            state, index = job._state(index, seconds)
+            if state["HasStarted"] or state["Reason"]:
+                return state["HasStarted"]
+            reason = _reason(state)
             if not line.is_due(reason):
                 reason = shown
             if reason != shown:
-                line.explain(_why_unfit(call, job) if reason == INFEASIBLE else reason, stays=reason == INFEASIBLE)
+                is_unfit = reason == State.CANNOT_FIT
+                line.explain(_why_unfit(call, job) if is_unfit else reason, stays=is_unfit)
         except SystemFailure as error:
             reason = _OUTAGE
             if shown != _OUTAGE:
@@ -176,19 +169,13 @@ def _await_start(call: Call, job: JobHandle, line: _DrawnLine | _LoggedLines) ->
         shown, seconds = reason, min(2 * seconds, QUEUE_POLL_SECONDS)
 
 
-def _reason(job: JobHandle, progress: Progress) -> str:
-    """Why the run has not started, or `INFEASIBLE`."""
-    if not progress.is_waiting:
-        return _PREPARING if progress.newest else _SCHEDULING
-    with suppress(Forbidden):
-        if queued := _queued(job):
-            return INFEASIBLE if queued["Reason"] == INFEASIBLE else queued["Message"]
-    return progress.description or "waiting for a node"
-
-
-def _queued(job: JobHandle) -> responses.QueuedJob | None:
-    rows = api.get_queue(job=job.id, namespace=job.namespace or None).send(job.client)
-    return next((row for row in rows if row["JobID"] == job.id), None)
+def _reason(state: responses.JobState) -> str:
+    """Why the run has not started, or `State.CANNOT_FIT`."""
+    if state["State"] == State.CANNOT_FIT:
+        return State.CANNOT_FIT
+    if state["IsWaiting"]:
+        return state["Cause"] or state["Description"] or "waiting for a node"
+    return _PREPARING if state["Slots"] else _SCHEDULING
 
 
 def _why_unfit(call: Call, job: JobHandle) -> str:

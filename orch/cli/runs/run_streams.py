@@ -13,6 +13,7 @@ from orch.cli.command import Call
 from orch.cli.failure import Failure
 from orch.cli.runs.run_hints import TAIL_BYTES
 from orch.model.errors import OrchError
+from orch.model.jobs.state import State
 from orch.model.spec.python.run_settings import RunSettings
 from orch.sdk.client.interruptible import join
 from orch.sdk.jobs.handle import JobHandle
@@ -127,7 +128,7 @@ class RunStreams:
                 self._call.warn(MAY_WAIT)
                 return
             with suppress(OrchError):  # the wait for the job reports errors
-                was_running = any(alloc["ClientStatus"] == "running" for alloc in self._job._allocations())
+                was_running = self._job._state()[0]["State"] == State.RUNNING
 
     def _send_input(self) -> None:
         try:

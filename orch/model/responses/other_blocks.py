@@ -193,6 +193,60 @@ class Forecast(TypedDict, total=False):
     Jobs: list[ForecastEntry] | None
 
 
+class Fault(TypedDict, total=False):
+    """The allocation at fault, with the task whose log explains the fault, and that task's last error."""
+
+    AllocID: str
+    Name: str
+    Task: str
+    Error: str
+
+
+class GoalState(TypedDict, total=False):
+    """`why` explains an impossible goal. `is_replaced`: a later version has replaced the submitted version."""
+
+    Reach: str
+    Why: str
+    IsReplaced: bool
+
+
+class ReleaseState(TypedDict, total=False):
+    """The verdict on a release of an endpoint. `version` is the job's version that brought the release."""
+
+    Version: int
+    Verdict: str
+    ServingVersion: int | None
+    Cause: str
+    AllocID: str
+    ReplicaCause: str
+    IsInForce: bool
+    LacksCanary: bool
+
+
+class JobState(TypedDict, total=False):
+    """What became of a job. `cause` says why the job has failed, is broken or waits."""
+
+    ID: str
+    Namespace: str
+    Version: int
+    State: str
+    Cause: str
+    Reason: str | None
+    ExitCode: int | None
+    HasStarted: bool
+    IsFinished: bool
+    IsWaiting: bool
+    Description: str
+    UnplacedEvalID: str
+    ExhaustedQuota: list[str] | None
+    Slots: dict[str, int] | None
+    Fault: Fault | None
+    Goals: dict[str, GoalState] | None
+    Release: ReleaseState | None
+    SubmittedVersion: int | None
+    SubmittedWork: str
+
+
 class OutputFile(TypedDict, total=False):
     """One stored file. `item` is the index of the array's item that wrote the file."""
 

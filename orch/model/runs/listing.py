@@ -12,26 +12,14 @@ from msgspec import field
 
 from orch.model.record import Record
 
-SUCCEEDED: Final = "succeeded"
-FAILED: Final = "failed"
-IDLE: Final = "idle"
-"""The state of a running job whose kept worker waits for a further call."""
-PLAIN_STATES: Final[Mapping[str, str]] = {
-    "complete": SUCCEEDED,
-    "waiting": "queued",
-    "pending": "queued",
-    "infeasible": "cannot fit",
-    "dead": "finished",
-}
-"""The statuses for which lists have a plainer word."""
 _RANDOM_SUFFIX: Final = re.compile(r"-[0-9a-f]{12}$")
 
 
 class ListedJob(Record):
     """One job. Times are in ns, and 0 if unknown. `index` is the job's create index.
 
-    `cause` says why the job has failed or waits. `items_done` and `items_failed` are None unless they were counted.
-    Of older garbage-collected jobs, a list has only the ID and the state.
+    `state` is a `State`, and `cause` says why the job has failed or waits. `items_done` and `items_failed` are None
+    unless they were counted. Of older garbage-collected jobs, a list has only the ID and the state.
     """
 
     id: str
@@ -63,11 +51,6 @@ class JobListing(Record):
     jobs: tuple[ListedJob, ...] = ()
     counts: Mapping[str, int] = {}
     collected_count: int = 0
-
-
-def plain_state(status: str) -> str:
-    """A job's status in the words of a list."""
-    return PLAIN_STATES.get(status, status)
 
 
 def is_run_id(job_id: str) -> bool:

@@ -10,13 +10,13 @@ from typing import Any, Final, NamedTuple, Protocol
 
 from orch.model import responses
 from orch.model.errors import BadRequest, SystemFailure, Timeout
+from orch.model.jobs.state import State
 from orch.model.runs.calls import Outcome
 from orch.model.runs.run_json import calls_of, in_next_round, run_of
 from orch.sdk.array.item_results import Item
 from orch.sdk.client.sync_client import Client
 from orch.sdk.function.results import OutcomeReader, RemoteError
-from orch.sdk.jobs.job_text import evidence
-from orch.sdk.jobs.progress import Progress, failure_of
+from orch.sdk.jobs.job_text import evidence, goal_of
 from orch.sdk.launch.retries import patiently
 from orch.sdk.launch.settings.array_items import check_max_parallel
 from orch.sdk.progress_bar import ProgressBar
@@ -34,8 +34,10 @@ class Watched(Protocol):
 
     def _get(self) -> responses.Job: ...
     def _arrive(self, goal: str, timeout: float) -> float: ...
-    def _progress(self) -> tuple[Progress, int]: ...
-    def _watch(self, goal: str, timeout: float, begun: float, *, blocks: bool = True) -> Iterator[Progress]: ...
+    def _state(self) -> tuple[responses.JobState, int]: ...
+    def _watch(
+        self, goal: str, timeout: float, begun: float, *, blocks: bool = True
+    ) -> Iterator[responses.JobState]: ...
 
 
 class CallCounts(NamedTuple):
@@ -48,11 +50,11 @@ class CallCounts(NamedTuple):
     waiting: int
 
 
-def gang_outcome(outcomes: Sequence[Outcome], state: Progress) -> Outcome | None:
+def gang_outcome(outcomes: Sequence[Outcome], state: responses.JobState) -> Outcome | None:
     """The outcome of a gang that has ended: the last attempt's first error, else its result."""
     last = [one for one in outcomes if one.attempt == outcomes[-1].attempt]
-    has_failed = any(map(failure_of, state.newest))
-    if last and not has_failed and not last[-1].is_error and state.newest:  # also after a round that failed
+    has_failed = state["State"] != State.SUCCEEDED
+    if last and not has_failed and not last[-1].is_error:  # also after a round that failed
         return last[-1]
     return next((one for one in last if one.is_error), last[-1] if last and not has_failed else None)
 
@@ -97,16 +99,11 @@ class Sweep:
             if (wait := until - time.monotonic()) <= 0 and not self._reader.page.has_more:
                 return
 
-    def _end_of(self, state: Progress) -> str:
+    def _end_of(self, state: responses.JobState) -> str:
         """Why no more calls will finish; empty while some may."""
-        if not state.is_over or not (reason := state.dead_end("complete")):
+        if not state["IsFinished"]:
             return ""
-        # The responses are not one snapshot: a replacement may fall between them, so a second look confirms.
-        if not self._patiently(self._handle._progress)[0].is_over:
-            return ""
-        if not state.job["Stop"] and not any(group["Count"] for group in state.job["TaskGroups"]):
-            return "it was scaled to 0 workers"
-        return reason
+        return goal_of(state, "complete")["Why"] or "all allocations have succeeded"
 
     def _outcomes(self) -> Iterator[Outcome | RemoteError]:
         """Each call's outcome as it arrives; at the end of the job, an error for each call without one."""
@@ -173,9 +170,9 @@ class Sweep:
         page = self._patiently(self._reader.counts)
         succeeded, failed, running = page.succeeded, page.failed, page.claimed
         if not page.is_logged or self._is_gang:
-            state = self._patiently(self._handle._progress)[0]
+            state = self._patiently(self._handle._state)[0]
             outcomes = list(self._new(0))
-            if state.is_over and (outcome := gang_outcome(self._provisional, state)) is not None:
+            if state["IsFinished"] and (outcome := gang_outcome(self._provisional, state)) is not None:
                 outcomes.append(outcome)
             failed = sum(one.is_error for one in outcomes)
             succeeded = len(outcomes) - failed
@@ -209,7 +206,8 @@ class Sweep:
         if not missing:
             return None
         self._check_has_log("retry its calls")
-        job = next(one.job for one in self._handle._watch("complete", self._timeout, self._begun) if one.is_over)
+        next(state for state in self._handle._watch("complete", self._timeout, self._begun) if state["IsFinished"])
+        job = self._patiently(self._handle._get)
         groups = [
             {
                 **group,
@@ -241,13 +239,3 @@ def memory_in_mib(memory: int | str | None) -> int | None:
     if size is not None and (type(size) is not int or size < 1):
         raise TypeError(f'memory is a number of MiB or a size such as "8GiB", not {memory!r:.60}')
     return size
-
-
-def work_of(job: responses.Job) -> object:
-    """What a version runs. Scaling and retrying failed calls make a new version of the same work."""
-    groups = [{**group, "Count": 0, "Scaling": None} for group in job["TaskGroups"]]
-    if calls_of(job) is None:
-        return job["Meta"] or {}, run_of(job), (job.get("Orch") or {}).get("Rerun"), groups
-    for group, given in zip(groups, job["TaskGroups"], strict=True):
-        group["Tasks"] = [{**task, "Resources": None} for task in given["Tasks"]]
-    return groups  # the calls are in the job's upload, and no version changes them or their results

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn, Self, TypedDict
 
 from orch.model import responses
 from orch.model.errors import BadRequest, NotFound, OrchError, SystemFailure, Timeout, Unavailable
+from orch.model.jobs.state import Goal, Reach, State
 from orch.model.runs.run_json import calls_of, run_of
 from orch.sdk.array.item_results import Item
 from orch.sdk.client import api
@@ -25,12 +26,10 @@ from orch.sdk.client.sync_client import Client
 from orch.sdk.function import results
 from orch.sdk.function.call_output import CallOutput, Positions, is_watched
 from orch.sdk.function.call_results import CallResults, R
-from orch.sdk.function.sweeps import CallCounts, Sweep, memory_in_mib, work_of
+from orch.sdk.function.sweeps import CallCounts, Sweep, memory_in_mib
 from orch.sdk.jobs import habits, job_text
 from orch.sdk.jobs.interrupts import Interruptible
 from orch.sdk.jobs.logs import Source, follow_logs, read_chunks, read_lines
-from orch.sdk.jobs.progress import GOALS, Progress
-from orch.sdk.jobs.release_failures import is_reverted, sleeping_failure
 from orch.sdk.jobs.submission import submit_job
 from orch.sdk.launch import regions, retries, threads
 
@@ -41,7 +40,7 @@ log: Final = logging.getLogger("orch.sdk")
 
 
 POLL_SECONDS: Final = 1.0
-"""Longest wait for a change of the allocations; evaluations and deployments are read again after it."""
+"""Longest wait for a change of the job, after which a wait looks for Ctrl-C and its deadline."""
 QUIET_SECONDS: Final = 5.0
 """How long a job may wait for capacity before `wait` logs the reason."""
 
@@ -67,7 +66,8 @@ class _Seen(TypedDict, total=False):
     """What a handle has found out, and need not read again."""
 
     region: str
-    submitted: responses.Job | None
+    work: str
+    """The servers' digest of the submitted version."""
     shown: Positions
 
 
@@ -102,6 +102,10 @@ class JobHandle(CallResults[R]):
         if (where := self._locate()) is not None and not where.region:
             return "dead" if where.failure else "pending"
         return self._get()["Status"]
+
+    def state(self) -> dict[str, Any]:
+        """What became of the job: its `State`, such as `queued` or `succeeded`, the `Cause`, and the `ExitCode`."""
+        return dict(self._state()[0])
 
     def outcome(self) -> dict[str, Any]:
         """How the job ended: `Status` (`unfinished`, `complete`, `failed`, `stopped`), `Reason`, `Message`."""
@@ -174,35 +178,20 @@ class JobHandle(CallResults[R]):
         A job without a deployment is healthy when it runs. Waiting continues through a leader change.
         Raises: OrchError as soon as this submission cannot get there, with the reason and the end of stderr; Timeout.
         """
-        if until not in GOALS:
-            raise BadRequest(f"a job can be waited for until it is {', '.join(GOALS)}, not {until!r}")
+        if until not in Goal:
+            raise BadRequest(f"a job can be waited for until it is {', '.join(Goal)}, not {until!r}")
         with Interruptible(self, f"wait({until!r})"):
             self._wait(until, timeout)
         return self
 
     def _wait(self, until: str, timeout: float) -> None:
-        suspected = ""
-        for progress in self._watch(until, timeout, self._arrive(until, timeout)):
-            if progress.has_reached(until):
-                if until == "healthy":
-                    self._check_not_failed_asleep(progress)
-                break
-            # The responses are not one snapshot: a replacement may fall between them, so a second look confirms.
-            if (reason := progress.dead_end(until)) and reason == suspected:
-                raise OrchError(
-                    f"job {self.id!r} will not be {until}: {reason}{job_text.evidence(self.client, progress, reason)}"
-                )
-            suspected = reason
-
-    def _check_not_failed_asleep(self, progress: Progress) -> None:
-        failed = retries.patiently(lambda: sleeping_failure(progress.job, progress.deployment, self._versions))
-        if failed is not None:
-            raise OrchError(
-                f"job {self.id!r} will not be healthy: its deployment finished: {failed['StatusDescription']}"
-            )
-
-    def _versions(self) -> list[responses.Job]:
-        return self._read(api.get_job_versions)["Versions"]
+        for state in self._watch(until, timeout, self._arrive(until, timeout)):
+            goal = job_text.goal_of(state, until)
+            if goal["Reach"] == Reach.REACHED:
+                return
+            if goal["Reach"] == Reach.IMPOSSIBLE:
+                evidence = job_text.evidence(self.client, state, goal["Why"])
+                raise OrchError(f"job {self.id!r} will not be {until}: {goal['Why']}{evidence}")
 
     def _sweep(self, timeout: float | None) -> Sweep:
         return Sweep(self, timeout)
@@ -250,85 +239,43 @@ class JobHandle(CallResults[R]):
             self.eval_id = register(self.client, job)[0].eval_id
         return self
 
-    def _watch(self, goal: str, timeout: float, begun: float, *, blocks: bool = True) -> Iterator[Progress]:
-        """The job's progress at each change, or at once without `blocks`. Raises: Timeout, with the job's state."""
-        index, rollout_index, has_warned, is_confirming = 0, 0, False, False
+    def _watch(self, goal: str, timeout: float, begun: float, *, blocks: bool = True) -> Iterator[responses.JobState]:
+        """The job's state at each change, or at once without `blocks`.
 
-        def read() -> tuple[Progress, int]:
-            seconds = min(begun + timeout - time.monotonic(), POLL_SECONDS)
-            progress, next_index = self._progress(index, seconds, rollout_index)
-            self._check_not_replaced(progress.job, goal)
-            return progress, next_index
-
+        Raises: Timeout, with the job's state; OrchError if a later version has replaced this submission.
+        """
+        index, has_warned = 0, False
         while True:
             threads.checker()()
             left = timeout - (time.monotonic() - begun)
             try:
-                progress, index = retries.patiently(read, begun + timeout)
+                read = partial(self._state, index if blocks else 0, min(left, POLL_SECONDS))
+                state, index = retries.patiently(read, begun + timeout)
             except SystemFailure as error:
                 raise Timeout(f"job {self.id!r} was not seen {goal} after {timeout:g} s: {error}") from error
-            yield progress
+            if (found := job_text.goal_of(state, goal))["IsReplaced"]:
+                evidence = job_text.evidence(self.client, state, "")
+                raise OrchError(f"job {self.id!r} will not be {goal} as submitted: {found['Why']}{evidence}")
+            yield state
             if left <= 0:
-                raise Timeout(
-                    f"job {self.id!r} was not {goal} after {timeout:g} s: {job_text.state_text(self, progress)}"
-                )
-            if not has_warned and time.monotonic() - begun > QUIET_SECONDS and progress.is_waiting:
-                log.warning("job %r is waiting: %s", self.id, job_text.state_text(self, progress))
+                raise Timeout(f"job {self.id!r} was not {goal} after {timeout:g} s: {job_text.state_text(self, state)}")
+            if not has_warned and time.monotonic() - begun > QUIET_SECONDS and state["IsWaiting"]:
+                log.warning("job %r is waiting: %s", self.id, job_text.state_text(self, state))
                 has_warned = True
-            is_confirming = bool(progress.dead_end(goal)) and not is_confirming
-            index = 0 if is_confirming or not blocks else index
-            rollout_index = progress.rollout_index if index and goal == "healthy" else 0
 
-    def _progress(self, index: int = 0, seconds: float = 0, rollout_index: int = 0) -> tuple[Progress, int]:
-        """Read the job, once its allocations have changed since `index` or the time has passed.
-
-        With a `rollout_index`, waits for a change of the deployment instead, whose success changes no allocation.
-        """
-        namespace, wait = self.namespace or None, f"{max(int(seconds * 1000), 1)}ms"
-        if rollout_index:
-            api.get_job_deployment(self.id, namespace=namespace).exchange(self.client, index=rollout_index, wait=wait)
-            index = 0
-        request = api.get_job_allocations(self.id, namespace=namespace)
-        allocs, meta = request.exchange(self.client, index=index, wait=wait)
-        job = self._get()
-        deployment = self._read(api.get_job_deployment) if job["Type"] in ("service", "system") else None
-        outcome = self._outcome() if job["Status"] == "dead" else None
-        return Progress(job, self._read(api.get_job_evaluations), allocs, deployment, outcome), meta.index
-
-    def _submitted(self, job: responses.Job) -> responses.Job | None:
-        """The version that this program submitted; None if the cluster has it no more."""
-        is_present = job["JobModifyIndex"] <= self.submitted_index
-        if is_present or "submitted" not in self._seen:  # the servers may pin the version's inputs later
-            versions = [job] if is_present else self._versions()
-            older = [one for one in versions if one["JobModifyIndex"] <= self.submitted_index]
-            self._seen["submitted"] = max(older, key=lambda one: one["Version"], default=None)
-        return self._seen["submitted"]
-
-    def _is_in_force(self, submitted: responses.Job, job: responses.Job, goal: str) -> bool:
-        """Whether the job's present version still stands for the submitted version."""
-        if submitted["CreateIndex"] != job["CreateIndex"] or work_of(submitted) != work_of(job):
-            return False
-        if goal != "healthy" or submitted["Version"] == job["Version"]:
-            return True
-        # A revert leaves the work as it is if only a count or a setting, such as an endpoint's check, has failed.
-        return not is_reverted(submitted, job, self._read(api.get_job_deployments))
-
-    def _check_not_replaced(self, job: responses.Job, goal: str) -> None:
-        if not self.submitted_index:
-            return
-        submitted = self._submitted(job)
-        if submitted is not None and self._is_in_force(submitted, job, goal):
-            return
-        reason = ""
-        if submitted is not None:
-            ended = [one for one in self._read(api.get_job_deployments) if one["JobVersion"] == submitted["Version"]]
-            own = Progress(submitted, (), self._allocations())
-            reason = "".join(f" ({one['StatusDescription']})" for one in ended[:1]) + job_text.evidence(
-                self.client, own, ""
-            )
-        raise OrchError(
-            f"job {self.id!r} will not be {goal} as submitted: version {job['Version']} replaced it{reason}"
+    def _state(self, index: int = 0, seconds: float = 0) -> tuple[responses.JobState, int]:
+        """The job's state, once the job has changed since `index` or the time has passed, and the state's index."""
+        self._locate()
+        request = api.get_state_job(
+            self.id,
+            namespace=self.namespace or None,
+            submitted=self.submitted_index or None,
+            work=self._seen.get("work"),
         )
+        state, meta = request.exchange(self.client, index=index, wait=f"{max(int(seconds * 1000), 1)}ms")
+        if state["SubmittedWork"]:
+            self._seen["work"] = state["SubmittedWork"]
+        return state, meta.index
 
     def rerun(self) -> JobHandle:
         """Run the job again as a new version. Submitting an unchanged batch job that has finished runs nothing."""
@@ -395,7 +342,7 @@ class JobHandle(CallResults[R]):
             begun = self._arrive("complete", seconds)
             if wait:
                 states = self._watch("complete", seconds, begun)
-                next(one for one in states if one.is_over and one.job["Status"] == "dead")
+                next(state for state in states if state["IsFinished"])
         kind: FileKind = "edits" if edits else "checkpoint" if checkpoint else "outputs"
         wanted = Wanted(kind, [Path(path).as_posix() for path in paths], generation)
         taken = take(self.client, (self.namespace, self.id), wanted, Path(directory), log.warning)
@@ -440,27 +387,24 @@ class JobHandle(CallResults[R]):
         """The started tasks, oldest first, each with its previous attempt's allocation, and whether more may start."""
         if (where := self._locate()) is not None and not where.region:
             return {}, not where.failure
-        progress, _ = self._progress()
-        names = {one["Name"] for group in progress.job["TaskGroups"] for one in (group, *group["Tasks"])}
-        submitted = self._submitted(progress.job) if self.submitted_index else None
-        is_over = progress.is_over and progress.job["Status"] == "dead"
-        allocs = self._allocations() if is_over else progress.allocs  # read last, so that none is missed
-        if (options := progress.job.get("Orch")) and options.get("Endpoint") is not None:
+        found, _ = self._state()
+        job = self._get()
+        names = {one["Name"] for group in job["TaskGroups"] for one in (group, *group["Tasks"])}
+        allocs = self._allocations()  # read after the state, so that none of a finished job is missed
+        if found["Release"] is not None:
             allocs = [*self._read(partial(api.get_job_allocations, ended_replicas=True)), *allocs]
         previous = previous_attempts(allocs)
         sources = {
             (alloc["ID"], name): previous.get((alloc["ID"], name), "")
             for alloc in sorted(allocs, key=lambda one: one["CreateIndex"])
-            if submitted is None or alloc["JobVersion"] >= submitted["Version"]
+            if alloc["JobVersion"] >= (found["SubmittedVersion"] or 0)
             for name, state in (alloc["TaskStates"] or {}).items()
             if task in ("", name, alloc["TaskGroup"]) and state["StartedAt"]
         }
         if task and not sources and task not in names:
             raise NotFound(f"job {self.id!r} has no task or group {task!r}; it has {', '.join(sorted(names))}")
-        is_template = (
-            bool(progress.job["Periodic"] or progress.job["ParameterizedJob"]) and not progress.job["ParentID"]
-        )
-        return sources, not is_over and not is_template
+        is_template = found["State"] in (State.PERIODIC, State.PARAMETERIZED)
+        return sources, not found["IsFinished"] and not is_template
 
     # --- async versions ------------------------------------------------------------------------------------------
 

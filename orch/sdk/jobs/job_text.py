@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final, Protocol
 
+from orch.model import responses
 from orch.model.errors import NotFound, OrchError
 from orch.sdk.client import api
 from orch.sdk.client.sync_client import Client
 from orch.sdk.jobs.logs import log_tail
-from orch.sdk.jobs.progress import Progress, failing_task, last_error, status_of, why_unplaced
 from orch.task.pasting import job_command
 
 
@@ -35,30 +34,47 @@ def command_for(job: Identified, *words: str) -> str:
     return job_command(" ".join(("orch", *words)), job.id, job.namespace, job.client.region)
 
 
-def state_text(job: Described, progress: Progress) -> str:
+def goal_of(state: responses.JobState, goal: str) -> responses.GoalState:
+    return (state["Goals"] or {})[goal]
+
+
+def state_text(job: Identified, state: responses.JobState) -> str:
     """How the allocations are, and why some are missing or failing."""
-    counts = Counter(map(status_of, progress.newest))
-    text = ", ".join(f"{count} {status}" for status, count in counts.items()) or "nothing was placed yet"
-    text += f"; {progress.description}" if progress.description else ""
-    if unplaced := progress.unplaced:
-        metrics = (unplaced["FailedTGAllocs"] or {}).values()
-        limits = {one for metric in metrics for one in metric["QuotaExhausted"] or ()}
-        if limits:
-            return f"{text}; the namespace's quota is exhausted: {', '.join(sorted(limits))}"
+    counts = [f"{count} {status}" for status, count in (state["Slots"] or {}).items()]
+    text = ", ".join(counts) or "nothing was placed yet"
+    if state["Description"]:
+        text += f"; {state['Description']}"
+    if state["ExhaustedQuota"]:
+        return f"{text}; the namespace's quota is exhausted: {', '.join(state['ExhaustedQuota'])}"
+    if state["UnplacedEvalID"]:
         with suppress(OrchError):
-            report = api.get_evaluation_explain(unplaced["ID"], namespace=job.namespace or None).send(job.client)
-            text += "".join(why_unplaced(group) for group in report["Groups"] or () if group["Missing"])
-    return text + evidence(job.client, progress, text)
+            explaining = api.get_evaluation_explain(state["UnplacedEvalID"], namespace=job.namespace or None)
+            groups = explaining.send(job.client)["Groups"] or ()
+            text += "".join(why_unplaced(group) for group in groups if group["Missing"])
+    return text + evidence(job.client, state, text)
 
 
-def evidence(client: Client, progress: Progress, said: str) -> str:
+def evidence(client: Client, state: responses.JobState, said: str) -> str:
     """The last error of the allocation at fault, unless it was `said`, and the end of its stderr."""
-    if (alloc := progress.culprit) is None:
+    if (fault := state["Fault"]) is None:
         return ""
-    error, task = last_error(alloc), failing_task(alloc) or next(iter(alloc["TaskStates"] or ()), "")
-    tail = log_tail(client, (alloc["ID"], task)) if task else ""
-    text = f"; {alloc['Name']}: {error}" if error not in said else ""
-    return f"{text}\nstderr of task {task!r} in allocation {alloc['ID'][:8]}:\n{tail}" if tail else text
+    alloc_id, task = fault["AllocID"], fault["Task"]
+    tail = log_tail(client, (alloc_id, task)) if task else ""
+    text = "" if fault["Error"] in said else f"; {fault['Name']}: {fault['Error']}"
+    return f"{text}\nstderr of task {task!r} in allocation {alloc_id[:8]}:\n{tail}" if tail else text
+
+
+def why_unplaced(group: responses.Explanation) -> str:
+    """One group of a placement report: what keeps it off the nodes, and what would help."""
+    filtered = (group["Obstacles"] or ())[:5]
+    reasons = [f"{line['Count']} node(s): {'; '.join(line['Obstacles'] or ())}" for line in filtered]
+    fixes = [f"To fix: {one['Text']}" for one in (group["Remedies"] or ())[:3]]
+    if not reasons and not group["Fits"]:
+        reasons = ["no node has capacity left" if group["Nodes"] else "no node is ready"]
+    lines = reasons + fixes
+    return f"\ngroup {group['Group']!r} has {group['Missing']} unplaced allocation(s):" + "".join(
+        f"\n  {one}" for one in lines
+    )
 
 
 def _rows(job: Described) -> tuple[str, list[tuple[str, ...]]]:

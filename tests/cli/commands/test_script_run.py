@@ -82,7 +82,7 @@ def test_a_detached_run_warns_only_if_it_cannot_fit(member, gpus):
 
 
 def test_a_pipe_learns_once_why_a_run_waits_until_the_run_is_stopped(member, monkeypatch):
-    progress, polls = JobHandle._progress, []
+    progress, polls = JobHandle._state, []
 
     def stop_at_the_third_poll(job, *arguments):
         polls.extend(member.client.get("/v1/queue").data)
@@ -90,7 +90,7 @@ def test_a_pipe_learns_once_why_a_run_waits_until_the_run_is_stopped(member, mon
             job.stop()
         return progress(job, *arguments)
 
-    monkeypatch.setattr(JobHandle, "_progress", stop_at_the_third_poll)
+    monkeypatch.setattr(JobHandle, "_state", stop_at_the_third_poll)
     shown = member(f"run {SMALL} -gpus 64 true", code=1).err
     assert shown.count("it needs 64 GPUs") == 1 and "Running as job" not in shown
 

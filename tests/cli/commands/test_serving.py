@@ -127,9 +127,7 @@ def submitted(monkeypatch, tokens=(), **status):
         job=SimpleNamespace(id="chat"), url="http://chat", status=found.copy, tokens=lambda: tokens
     )
     programs = []
-    monkeypatch.setattr(
-        "orch.sdk.endpoint.serving.submit_release", lambda _, *line: programs.append(line) or (endpoint, "")
-    )
+    monkeypatch.setattr("orch.sdk.endpoint.serving.submit_release", lambda _, *line: programs.append(line) or endpoint)
     monkeypatch.setattr("orch.sdk.endpoint.serving.follow_release", lambda *_: None)
     return programs
 

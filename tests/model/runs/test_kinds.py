@@ -54,9 +54,3 @@ def test_naming_by_a(job_id, name, word, is_named):
 )
 def test_a_collected_run_and_a(word, may_be):
     assert listing.may_be_named("lr-0-1-0123456789ab", word) == may_be
-
-
-def test_lists_have_plain_words_for_statuses():
-    statuses = ("complete", "waiting", "pending", "infeasible", "dead", "running")
-    plain = ["succeeded", "queued", "queued", "cannot fit", "finished", "running"]
-    assert list(map(listing.plain_state, statuses)) == plain

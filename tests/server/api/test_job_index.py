@@ -14,7 +14,7 @@ from orch.server.api.http.query import Query
 from orch.server.api.routes.evals import list_evals
 from orch.server.api.summaries import alloc_lists, job_index, job_lists, paging
 from orch.server.api.summaries.activity import activity
-from orch.server.api.summaries.jobs import job_health
+from orch.server.api.summaries.jobs import job_condition
 from tests.support.batch_world import World, group
 
 
@@ -40,9 +40,9 @@ def newest_evals(world, **values):
 
 def check(world):
     state = world.store.snapshot()
-    healths = [finish(job_health(state, job, world.now)) for job in state.jobs()]
+    healths = [finish(job_condition(state, job, world.now)) for job in state.jobs()]
     overview = finish(job_lists.job_overview(state, world.now))
-    assert overview["Jobs"] == Counter(one.status for one in healths)
+    assert overview["Jobs"] == Counter(one.state for one in healths)
     assert overview["Allocations"] == sum(
         (one.tally.counts + Counter(unplaced=one.unplaced) for one in healths), Counter()
     )
@@ -85,9 +85,9 @@ def test_finished_jobs_are_classified_once_and_sort_below_live_work(monkeypatch)
     world.wait(15)
     world.submit("running")
     world.wait(3)
-    assert [row["Status"] for row in page(world)["Items"]] == ["running", "complete", "failed"]
+    assert [row["Status"] for row in page(world)["Items"]] == ["running", "succeeded", "failed"]
     visited = []
-    monkeypatch.setattr(job_index, "job_health", lambda *args: visited.append(args[1].id) or job_health(*args))
+    monkeypatch.setattr(job_index, "job_condition", lambda *args: visited.append(args[1].id) or job_condition(*args))
     page(world)
     assert visited == ["running"]
 

@@ -3,6 +3,7 @@
 import pytest
 
 from orch.core.acl.principals import Principal
+from orch.core.job_state.condition import cause_of
 from orch.core.state.rows.steps import finish
 from orch.model.allocs.alloc import COMPLETE, FAILED, RUNNING, TaskEvent
 from orch.model.runs import stalls
@@ -13,7 +14,7 @@ from orch.server.api.runs.selection import Wanted, select
 from orch.server.api.summaries import alloc_lists, job_lists, nodes
 from orch.server.api.summaries.activity import activity
 from orch.server.api.summaries.health import health_of
-from orch.server.api.summaries.jobs import job_health, plain_cause
+from orch.server.api.summaries.jobs import job_condition
 from tests.server.lone_replica import LoneReplica
 from tests.support import run_blocks
 from tests.support.cases import cases
@@ -80,7 +81,7 @@ def test_the_jobs_of_a_short_list(world, values, unfinished, finished):
 
 def test_a_short_list_also_counts_the_jobs_beyond_its_limits(world):
     found = finish(select(world.state, Wanted.of(query_of(finished="1")), world.now, most_collected=None))
-    assert found.counts == {"running": 2, "waiting": 1, "complete": 2, "failed": 1, "stopped": 1}
+    assert found.counts == {"running": 2, "queued": 1, "succeeded": 2, "failed": 1, "stopped": 1}
 
 
 @cases(
@@ -88,7 +89,7 @@ def test_a_short_list_also_counts_the_jobs_beyond_its_limits(world):
     worst_first_and_finished_last=({}, "queued theirs mine old plain bad good"),
     mine=({"mine": "1"}, "queued mine old plain good"),
     a_search=({"search": "D"}, "queued old bad good"),
-    a_status=({"status": "complete"}, "plain good"),
+    a_status=({"status": "succeeded"}, "plain good"),
     by_name=({"sort": "name"}, "bad good mine old plain queued theirs"),
     oldest_first=({"sort": "-submitted"}, "good bad plain mine theirs queued old"),
 )
@@ -128,8 +129,8 @@ def test_the_recent_activity(world, later, started, ended, failures):
 
 
 def status_and_cause(world, name):
-    found = finish(job_health(world.state, world.job(name), world.now))
-    return found.status, plain_cause(world.state, found, world.now)
+    found = finish(job_condition(world.state, world.job(name), world.now))
+    return found.state, cause_of(world.state, found, world.now)
 
 
 def test_only_a_job_in_trouble_has_a_cause(world):

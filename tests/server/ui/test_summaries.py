@@ -7,11 +7,11 @@ from typing import Any, Final
 
 import pytest
 
+from orch.core.job_state.allocs import RECENT, cause, health
 from orch.model.allocs.alloc import Allocation, AllocDeploymentStatus, DesiredTransition, TaskEvent, TaskState
 from orch.model.errors import BadRequest
 from orch.server.api.http.query import Query
 from orch.server.api.routes.job_checks import LARGE_FILE
-from orch.server.api.summaries.allocs import RECENT, cause, health
 from orch.server.api.summaries.paging import PAGE_SIZE, page_of
 from tests.support.secured import job_of, secured, shell_task
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from operator import attrgetter
 from typing import Final
 
 from orch.core.state.snapshot import Snapshot
@@ -81,6 +82,19 @@ def job_outcome(view: Snapshot, job: Job) -> Outcome:
         return Outcome(status=FAILED, reason=Reason.UNPLACED, message=message, exit_code=NOT_PLACED)
     message = "not all of its allocations are on record"
     return Outcome(status=UNKNOWN, reason=Reason.UNKNOWN, message=message, exit_code=1)
+
+
+def shown_outcome(view: Snapshot, job: Job) -> Outcome:
+    """The outcome that users see: a stop changes nothing about a batch job that had ended before.
+
+    The state store acts on `job_outcome`, for which a stop also ends a failure.
+    """
+    if job.stop and job.type in (BATCH, SYSBATCH) and not job.is_template:
+        started = (version for version in view.job_versions(job.namespace, job.id) if not version.stop)
+        last = max(started, key=attrgetter("version"), default=None)
+        if last is not None and last.status == DEAD:  # a stored version keeps its last status
+            return job_outcome(view, last)
+    return job_outcome(view, job)
 
 
 def may_leave_slots_empty(job: Job) -> bool:

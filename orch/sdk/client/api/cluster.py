@@ -142,6 +142,14 @@ def get_services(**options: Unpack[Options]) -> Request[list[responses.ServiceRe
     return Request("GET", "/v1/services", options, kind="ServiceRegistrationListStub")
 
 
+def get_state_job(
+    job_id: str, /, *, submitted: int | str | None = None, work: str | None = None, **options: Unpack[Options]
+) -> Request[responses.JobState]:
+    return Request(
+        "GET", at("state", "job", job_id), {"submitted": submitted, "work": work, **options}, kind="JobState"
+    )
+
+
 def get_usage(*, since: str | None = None, **options: Unpack[Options]) -> Request[responses.UsageReport]:
     return Request("GET", "/v1/usage", {"since": since, **options}, kind="UsageReport")
 

@@ -22,7 +22,14 @@ from orch.server.api.http.routes import Found, Route
 from orch.server.server import Server
 
 HEADER: Final = "X-Orch-History"
-OWN_ROUTES: Final = ("/v1/ui/job", "/v1/ui/source", "/v1/ui/allocation", "/v1/outcome/job/", "/v1/health/job/")
+OWN_ROUTES: Final = (
+    "/v1/ui/job",
+    "/v1/ui/source",
+    "/v1/ui/allocation",
+    "/v1/state/job/",
+    "/v1/outcome/job/",
+    "/v1/health/job/",
+)
 NOMAD_ROUTES: Final = ("/v1/job/", "/v1/allocation/", "/v1/allocations")
 
 

@@ -15,7 +15,7 @@ from orch.common.telemetry import Labels, Measure
 from orch.core.broker.demand import gpus_of, missing_count
 from orch.core.broker.order import queue_reasons
 from orch.core.state.snapshot import Snapshot
-from orch.core.state.workloads.outcome import job_outcome
+from orch.core.state.workloads.outcome import shown_outcome
 from orch.model.jobs.job import DEAD, PENDING, Job
 from orch.model.values import SECOND
 from orch.server.api.metrics.formats import Gauges, Series
@@ -88,7 +88,7 @@ def status_measures(state: Snapshot, now: int, shown: Shown) -> Iterator[Series 
             continue
         details: Labels = ()
         if job.status == DEAD:
-            if (outcome := job_outcome(state, job)).reason is None:
+            if (outcome := shown_outcome(state, job)).reason is None:
                 continue
             name, value = "nomad.orch.job.outcome", 1
             details = (("outcome", outcome.status), ("reason", outcome.reason))

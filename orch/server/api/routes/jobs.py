@@ -11,13 +11,15 @@ from typing import Any, Final
 
 import msgspec
 
+from orch.core.job_state.state import JobState, job_state
+from orch.core.job_state.submissions import Submission
 from orch.core.operations.multiregion.overflow import away
 from orch.core.operations.multiregion.status import overflow_description
 from orch.core.operations.replies import ASKED
 from orch.core.operations.weight import is_large
 from orch.core.state.rows.steps import Steps
 from orch.core.state.snapshot import Snapshot
-from orch.core.state.workloads.outcome import UNFINISHED, Outcome, job_outcome
+from orch.core.state.workloads.outcome import UNFINISHED, Outcome, shown_outcome
 from orch.model import responses
 from orch.model.errors import BadRequest
 from orch.model.jobs.history import JobSummary
@@ -41,6 +43,7 @@ from orch.server.api.routes.multiregion import with_overflows
 from orch.server.api.runs.item_counts import item_fields
 from orch.server.api.summaries.health import Health, degraded, health_of, stored_files
 from orch.server.api.summaries.job_index import job_indexes, open_jobs
+from orch.server.api.summaries.jobs import cached_tally
 
 NO_JOB: Final = "job not found"
 
@@ -65,7 +68,7 @@ def list_jobs(state: Snapshot, query: Query) -> Found:
     with_meta = query.flag("meta")
 
     def stub(job: Job, summary: JobSummary | None) -> dict[str, Any]:
-        status = job_outcome(state, job).status if job.status == DEAD else UNFINISHED
+        status = shown_outcome(state, job).status if job.status == DEAD else UNFINISHED
         return job_stub(job, summary, with_meta=with_meta) | ({} if status == UNFINISHED else {"Outcome": status})
 
     def show(job: Job) -> Any:
@@ -152,10 +155,30 @@ def about_job(state: Snapshot, query: Query, look: Callable[[Job], tuple[Any, in
     return Found(body, index)
 
 
+@read("/v1/state/job/{job_id:.*}", needs=READ_JOB, gives=JobState, params={"submitted": int, "work": str})
+def state_of_job(state: Snapshot, query: Query) -> Found:
+    """What became of the job, why, and whether a wait for each goal has ended.
+
+    With `submitted`, the job's modify index after a submission, the goals and the release are those of that version.
+    Pass the `SubmittedWork` of the last response as `work`, because the servers keep only a few versions.
+    """
+    index = query.number("submitted")
+    submission = Submission(index, query.text("work")) if index else None
+
+    def body(job: Job) -> Steps[Any]:
+        now = time.time_ns()
+        tally = yield from cached_tally(state, job, now)
+        return full(job_state(state, job, now, submission, tally))
+
+    return about_job(state, query, lambda job: (lambda: body(job), _last_change(job, state)))
+
+
 @read("/v1/outcome/job/{job_id:.*}", needs=READ_JOB, gives=Outcome)
 def outcome(state: Snapshot, query: Query) -> Found:
     """How the job ended, with the reason, an exit code, and the allocations that did not succeed."""
-    return about_job(state, query, lambda job: (lambda: _with_lists(job_outcome(state, job)), _last_change(job, state)))
+    return about_job(
+        state, query, lambda job: (lambda: _with_lists(shown_outcome(state, job)), _last_change(job, state))
+    )
 
 
 @read("/v1/health/job/{job_id:.*}", needs=READ_JOB, gives=Health)
@@ -195,7 +218,8 @@ def _with_lists(record: Outcome | Health) -> dict[str, object]:
 
 def _last_change(job: Job, state: Snapshot) -> int:
     key = (job.namespace, job.id)
-    return max(job.modify_index, state.job_allocs_index(*key), state.job_evals_index(*key))
+    indexes = state.job_allocs_index(*key), state.job_evals_index(*key), state.job_deployments_index(*key)
+    return max(job.modify_index, *indexes)
 
 
 @read("/v1/job/{job_id:.*}/summary", needs=READ_JOB, gives=responses.JobSummary)

@@ -12,13 +12,15 @@ from typing import Final
 from msgspec.structs import replace
 
 from orch.core.acl.visible import VisibleState
+from orch.core.job_state import condition
 from orch.core.state.rows.steps import finish, in_steps
 from orch.core.state.snapshot import Snapshot
 from orch.model.errors import OrchError
 from orch.model.jobs.job import DEAD, Job
 from orch.model.jobs.job_history import JobHistory
+from orch.model.jobs.state import OF_OUTCOME, State
 from orch.model.runs.kinds import has_items, has_result, keeps_worker
-from orch.model.runs.listing import FAILED, IDLE, JobListing, ListedJob, plain_state
+from orch.model.runs.listing import JobListing, ListedJob
 from orch.server.api.http.history import last_state
 from orch.server.api.http.lists import in_time_slices
 from orch.server.api.http.query import Query
@@ -27,7 +29,7 @@ from orch.server.api.runs.item_counts import read_counts
 from orch.server.api.runs.labels import label_of, may_read_command
 from orch.server.api.runs.selection import Wanted, select
 from orch.server.api.runs.summary import Run
-from orch.server.api.summaries.jobs import job_health, plain_cause
+from orch.server.api.summaries.jobs import job_condition
 from orch.server.api.summaries.workload import gpu_count, run_span
 from orch.server.server import Server
 
@@ -46,9 +48,7 @@ async def list_jobs(server: Server, query: Query) -> JobListing:
     listed = (*found.unfinished, *found.finished)
     rows = await in_time_slices(in_steps(listed, lambda one: _row(state, query, one.job, one.status, now)))
     runs: list[Run | None] = [Run(one.job, server.state) for one in listed]
-    counts = Counter[str]()
-    for status, count in found.counts.items():
-        counts[plain_state(status)] += count
+    counts = Counter[str](found.counts)
     room = None if wanted.finished is None else wanted.finished - len(found.finished)
     for row, run in await _collected(server, wanted, found.collected, room, now):
         rows.append(row)
@@ -58,8 +58,8 @@ async def list_jobs(server: Server, query: Query) -> JobListing:
         detailed = await asyncio.gather(*(_with_details(server, query, rows[at], run) for at, run in needy))
         for (at, _), row in zip(needy, detailed, strict=True):
             rows[at] = row
-        idle = sum(row.state == IDLE for row in detailed)
-        counts += Counter({"running": -idle, IDLE: idle})
+        idle = sum(row.state == State.IDLE for row in detailed)
+        counts += Counter({State.RUNNING: -idle, State.IDLE: idle})
     collected_count = len(rows) - len(listed) if wanted.is_filtered else found.collected_count
     return JobListing(jobs=tuple(rows), counts=counts, collected_count=collected_count)
 
@@ -67,11 +67,14 @@ async def list_jobs(server: Server, query: Query) -> JobListing:
 def _row(state: Snapshot, query: Query, job: Job, status: str, now: int) -> ListedJob:
     label = label_of(state, query, job)
     start, end = run_span(state, job)
-    is_here = bool(job.task_groups)
+    if job.task_groups:
+        cause = condition.cause_of(state, finish(job_condition(state, job, now)), now)
+    else:  # the job has overflowed to another region
+        cause = job.status_description
     return ListedJob(
         id=job.id,
         namespace=job.namespace,
-        state=plain_state(status),
+        state=status,
         index=job.create_index,
         name=job.name,
         type=job.type,
@@ -83,7 +86,7 @@ def _row(state: Snapshot, query: Query, job: Job, status: str, now: int) -> List
         gpus=gpu_count(job),
         command=label.command,
         commit=label.commit,
-        cause=plain_cause(state, finish(job_health(state, job, now)), now) if is_here else job.status_description,
+        cause=cause,
         item_count=label.item_count,
     )
 
@@ -96,15 +99,13 @@ async def _collected(
     for at, history in enumerate(candidates):
         if room is not None and len(found) >= room:
             break
+        state = OF_OUTCOME.get(history.outcome, State.UNKNOWN)
         run = await _collected_run(server, history) if at < MAX_RECORDS else None
         if run is not None and run.record is not None and wanted.accepts(run.job):
             command = run.record.command if may_read_command(wanted.query, run.job) else ""
-            found.append(
-                (replace(_row(run.state(), wanted.query, run.job, history.outcome, now), command=command), run)
-            )
+            found.append((replace(_row(run.state(), wanted.query, run.job, state, now), command=command), run))
         elif run is None and not wanted.is_filtered:
             namespace, job_id, index = history.key
-            state = plain_state(history.outcome)
             found.append((ListedJob(id=job_id, namespace=namespace, state=state, index=index, is_finished=True), None))
     return found
 
@@ -119,14 +120,14 @@ async def _collected_run(server: Server, history: JobHistory) -> Run | None:
 
 
 def _has_details(row: ListedJob, job: Job) -> bool:
-    return row.is_run and (row.state == FAILED or row.item_count > 0 or keeps_worker(job))
+    return row.is_run and (row.state == State.FAILED or row.item_count > 0 or keeps_worker(job))
 
 
 async def _with_details(server: Server, query: Query, row: ListedJob, run: Run) -> ListedJob:
-    if row.state == FAILED:
+    if row.state == State.FAILED:
         row = replace(row, cause=await cause_of(server, query, run) or row.cause)
     page = await read_counts(run.job, server) if has_items(run.job) else None
     if page is None:
         return row
     row = replace(row, item_count=page.total or row.item_count, items_done=page.succeeded, items_failed=page.failed)
-    return replace(row, state=IDLE) if page.is_idle and row.state == "running" else row
+    return replace(row, state=State.IDLE) if page.is_idle and row.state == State.RUNNING else row

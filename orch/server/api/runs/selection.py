@@ -11,8 +11,9 @@ from orch.core.state.rows.steps import Steps, batches
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.workloads.job_history import collected_job
 from orch.model.errors import BadRequest
-from orch.model.jobs.job import DEAD, Job
+from orch.model.jobs.job import DEAD, PENDING, Job
 from orch.model.jobs.job_history import JobHistory
+from orch.model.jobs.state import State
 from orch.model.runs.kinds import has_result
 from orch.model.runs.listing import is_named, may_be_named
 from orch.server.api.http.query import Query
@@ -104,13 +105,15 @@ def _age_key(job: Job, wanted: Wanted) -> int:
 
 
 def _away_status(job: Job) -> str:
-    return "stopped" if job.stop else job.status
+    if job.stop:
+        return State.STOPPED
+    return {PENDING: State.QUEUED, DEAD: State.UNKNOWN}.get(job.status, State.RUNNING)
 
 
 def _newest(
     state: Snapshot, wanted: Wanted, indexes: Sequence[JobIndex], now: int
 ) -> Steps[tuple[list[Listed], Counter[str]]]:
-    rows = [Listed(one.job, one.status) for one in (yield from open_healths(state, indexes, now))]
+    rows = [Listed(one.job, one.state) for one in (yield from open_healths(state, indexes, now))]
     counts = Counter(one.status for one in rows)
     for index in indexes:
         for kind, count in index.finished().items():

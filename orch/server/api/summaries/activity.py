@@ -7,6 +7,7 @@ from heapq import nlargest
 from typing import Final
 
 from orch.core.broker.order import queue_reasons
+from orch.core.job_state.allocs import crash_loop
 from orch.core.state.rows.steps import Steps, batches
 from orch.core.state.snapshot import Snapshot
 from orch.model.allocs.alloc import PENDING, RUNNING, Allocation
@@ -15,7 +16,6 @@ from orch.model.jobs.job import DEAD, Job
 from orch.model.runs.kinds import keeps_worker
 from orch.model.values import MINUTE
 from orch.server.api.routes.multiregion import away_jobs
-from orch.server.api.summaries.allocs import crash_loop
 from orch.server.api.summaries.job_index import ENDED, FAILURES, RECENT, STARTED, has_failed, job_indexes, newest_of
 
 MAX_LISTED: Final = 10

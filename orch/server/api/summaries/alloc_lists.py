@@ -6,11 +6,12 @@ from collections import Counter
 from collections.abc import Iterable
 from operator import itemgetter
 
+from orch.core.job_state.allocs import health
 from orch.core.state.rows.steps import Steps, batches
 from orch.core.state.snapshot import Snapshot
 from orch.model.allocs.alloc import Allocation
 from orch.server.api.http.query import Query
-from orch.server.api.summaries.allocs import alloc_row, health
+from orch.server.api.summaries.allocs import alloc_row
 from orch.server.api.summaries.job_index import ALLOCS, job_indexes, jobs_with_newest
 from orch.server.api.summaries.paging import PAGE_SIZE, ListPage, natural, page_number, page_of
 

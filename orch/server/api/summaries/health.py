@@ -5,6 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Final
 
+from orch.core.job_state.allocs import cause, health
+from orch.core.job_state.condition import Condition, describe_stall
+from orch.core.job_state.tally import MAX_BROKEN
 from orch.core.state.rows.steps import Steps
 from orch.core.state.run_data import stored
 from orch.core.state.snapshot import Snapshot
@@ -15,8 +18,7 @@ from orch.model.nodes.node import is_unreachable
 from orch.model.record import Record
 from orch.model.scheduling.deployment import FAILED
 from orch.reconcile.facts import is_replaced_on_disconnect
-from orch.server.api.summaries.allocs import cause, health
-from orch.server.api.summaries.jobs import MAX_BROKEN, JobHealth, describe_stall, job_health
+from orch.server.api.summaries.jobs import job_condition
 from orch.task.pasting import shell_command
 
 HEALTHY: Final = "healthy"
@@ -68,7 +70,7 @@ def health_of(state: Snapshot, job: Job, now: int) -> Steps[Health]:
     """A job that is not dead is degraded while it has a problem. A batch job that waits in the queue has none."""
     if job.status == DEAD or job.stop:
         return Health(namespace=job.namespace, job_id=job.id, status=DEAD)
-    found = yield from job_health(state, job, now)
+    found = yield from job_condition(state, job, now)
     problems = (*_problems(found, now), *_unconfirmed_stops(state, job))
     problems = problems or tuple(_withheld_slots(state, job))
     counts = found.tally.counts
@@ -107,7 +109,7 @@ def degraded(state: Snapshot, jobs: Iterable[Job], now: int) -> Steps[list[Healt
     return found
 
 
-def _problems(found: JobHealth, now: int) -> Iterator[HealthProblem]:
+def _problems(found: Condition, now: int) -> Iterator[HealthProblem]:
     for alloc in found.tally.broken:
         task, message = cause(alloc, now)
         yield HealthProblem(kind=health(alloc, now), message=message, alloc_id=alloc.id, name=alloc.name, task=task)

@@ -15,6 +15,8 @@ from heapq import merge, nlargest
 from typing import Final, NamedTuple, final
 from weakref import WeakKeyDictionary
 
+from orch.core.job_state.allocs import health
+from orch.core.job_state.condition import Condition
 from orch.core.state.rows.steps import Steps, batches
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.workloads.job_changes import ChangedJobs
@@ -24,8 +26,7 @@ from orch.model.allocs.termination import Reason, reason_of
 from orch.model.jobs.job import DEAD, Job
 from orch.model.runs.kinds import has_result
 from orch.model.values import MINUTE
-from orch.server.api.summaries.allocs import health
-from orch.server.api.summaries.jobs import JobHealth, forget_health, job_health
+from orch.server.api.summaries.jobs import forget_health, job_condition
 from orch.server.server import Server
 
 RECENT: Final = 10 * MINUTE
@@ -116,7 +117,7 @@ class JobIndex:
         return [name for name in names if name.table == table and status in ("", name.status)]
 
     def settled_status(self, job_id: str) -> str:
-        """The status of a settled job's `JobHealth`; empty for any other job."""
+        """The status of a settled job's `Condition`; empty for any other job."""
         entry = self._entries.get(job_id)
         return entry.status if entry else ""
 
@@ -168,8 +169,8 @@ class JobIndex:
         positions += [(name, (create_index, job_id)) for name, create_index in newest.items()]
         status, healths = "", Counter[str]()
         if job is not None:
-            of_job = yield from job_health(state, job, now)
-            status, healths = of_job.status, of_job.tally.counts
+            of_job = yield from job_condition(state, job, now)
+            status, healths = of_job.state, of_job.tally.counts
             positions.append((Finished(status, bool(job.parent_id)), (job.submit_time, job_id)))
         elif (row := collected_job(state, self.namespace, job_id)) and row.outcome and row.record:
             positions += [(COLLECTED, (row.job_index, job_id))] * row.record.is_readable
@@ -237,11 +238,11 @@ def open_jobs(state: Snapshot, indexes: Iterable[JobIndex]) -> list[Job]:
     return sorted((job for job in found if job is not None), key=lambda job: job.create_index)
 
 
-def open_healths(state: Snapshot, indexes: Iterable[JobIndex], now: int) -> Steps[list[JobHealth]]:
+def open_healths(state: Snapshot, indexes: Iterable[JobIndex], now: int) -> Steps[list[Condition]]:
     """The health of the jobs that have not settled."""
     found = []
     for job in open_jobs(state, indexes):
-        found.append((yield from job_health(state, job, now)))
+        found.append((yield from job_condition(state, job, now)))
         yield
     return found
 

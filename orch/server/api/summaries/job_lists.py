@@ -13,7 +13,7 @@ from orch.model.runs.kinds import has_upload
 from orch.server.api.http.query import Query
 from orch.server.api.runs.labels import label_of
 from orch.server.api.summaries.job_index import Finished, JobIndex, job_indexes, newest_of, open_healths
-from orch.server.api.summaries.jobs import ATTENTION, MAX_PROBLEMS, job_health, job_row
+from orch.server.api.summaries.jobs import ATTENTION, MAX_PROBLEMS, job_condition, job_row
 from orch.server.api.summaries.paging import PAGE_SIZE, ListPage, natural, page_number, page_of
 from orch.server.api.summaries.workload import workload
 
@@ -22,7 +22,7 @@ NEWEST_FIRST: Final = ("", "status", "submitted")
 
 
 class Listed(NamedTuple):
-    """A job, and the status of its `JobHealth`."""
+    """A job, and the state of its `Condition`."""
 
     job: Job
     status: str
@@ -42,7 +42,7 @@ def with_statuses(state: Snapshot, indexes: Sequence[JobIndex], jobs: Iterable[J
         for job in batch:
             index = by_namespace.get(job.namespace)
             if index is None or not (status := index.settled_status(job.id)):
-                status = (yield from job_health(state, job, now)).status
+                status = (yield from job_condition(state, job, now)).state
                 yield
             found.append(Listed(job, status))
         yield
@@ -86,7 +86,7 @@ def _first_rows(
     state: Snapshot, query: Query, indexes: Sequence[JobIndex], now: int
 ) -> Steps[tuple[list[Listed], Counter[str]]]:
     """The open jobs, the settled jobs that can be on the requested page or before it, and the counts of the rest."""
-    rows = [Listed(one.job, one.status) for one in (yield from open_healths(state, indexes, now))]
+    rows = [Listed(one.job, one.state) for one in (yield from open_healths(state, indexes, now))]
     rest, orders = Counter[str](), []
     for index in indexes:
         for kind, count in index.finished().items():
@@ -124,7 +124,7 @@ def job_page(state: Snapshot, query: Query, now: int) -> Steps[ListPage]:
 
 
 def _row(state: Snapshot, job: Job, now: int) -> dict[str, object]:
-    return job_row(state, finish(job_health(state, job, now)), now)
+    return job_row(state, finish(job_condition(state, job, now)), now)
 
 
 def job_overview(state: Snapshot, now: int) -> Steps[dict[str, object]]:
@@ -132,10 +132,10 @@ def job_overview(state: Snapshot, now: int) -> Steps[dict[str, object]]:
     indexes = yield from job_indexes(state, None, now)
     jobs, allocations, troubled = Counter[str](), Counter[str](), []
     for one in (yield from open_healths(state, indexes, now)):
-        jobs[one.status] += 1
+        jobs[one.state] += 1
         allocations.update(one.tally.counts)
         allocations["unplaced"] += one.unplaced
-        troubled += [Listed(one.job, one.status)] * (one.status in ATTENTION)
+        troubled += [Listed(one.job, one.state)] * (one.state in ATTENTION)
     for index in indexes:
         allocations.update(index.healths)
         for kind, count in index.finished().items():

@@ -4,6 +4,7 @@ from msgspec.structs import replace
 
 from orch.core.acl.principals import Principal
 from orch.core.acl.visible import VisibleState
+from orch.core.job_state.allocs import crash_loop
 from orch.core.state.rows.steps import finish
 from orch.model.allocs.alloc import TaskEvent, TaskState
 from orch.model.command import AllocClientUpdate, JobRegister
@@ -14,7 +15,6 @@ from orch.server.api.http.query import EVERYBODY, Query
 from orch.server.api.routes import ui_data
 from orch.server.api.summaries import job_lists, nodes, workload
 from orch.server.api.summaries.activity import activity
-from orch.server.api.summaries.allocs import crash_loop
 from orch.server.api.summaries.health import health_of
 from orch.server.api.summaries.job_index import job_indexes
 from tests.server.lone_server import capabilities_for, holder_of

@@ -36,7 +36,7 @@ async def test_from_the_overview_to_the_cause_and_its_log(page: Page, api: Secur
     await page.click("Logs", row="crasher")
     await page.see("crash loop", "stderr of t", "no database")
     await page.click("Jobs")
-    await page.see("complete", row="report")
+    await page.see("succeeded", row="report")
     await page.wait("['crasher', 'etl', 'slow'].every((name) => rows(name)[0].querySelector('.chip.bad'))")
     await page.audit("jobs")
     await page.fill("Status", "failed")

@@ -95,7 +95,7 @@ async def test_three_runs_of_one_script_differ_in_the_list(page: Page, api: Secu
     await open_gate(api, job_ids[0])
     await until(lambda: api.state.job("default", job_ids[0]).status == "dead")
     await sign_in(page, api.root, f"jobs/{job_ids[0]}@default")
-    await page.see("complete", "Outputs", "Checkpoint", "step 14")
+    await page.see("succeeded", "Outputs", "Checkpoint", "step 14")
     await page.audit("run-complete")
     await page.open("jobs")
     for job_id, rate in zip(job_ids, rates, strict=True):

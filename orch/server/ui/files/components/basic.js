@@ -18,12 +18,13 @@ const TONES = {
     "deployment failed",
     "failure",
     "unschedulable",
-    "infeasible",
+    "cannot fit",
     "unavailable",
     "quarantined",
   ],
   warn: [
     "waiting",
+    "queued",
     "needs promotion",
     "unplaced",
     "blocked",
@@ -48,7 +49,7 @@ export const toneOf = (status) => Object.keys(TONES).find((tone) => TONES[tone].
 /** A status as colour, glyph and word, so that colour is never the only signal. */
 export function chip(status, text = status) {
   const tone = toneOf(status);
-  return html`<span class="chip ${tone}"><i aria-hidden="true">${status === "complete" ? "✓" : GLYPHS[tone]}</i> ${text}</span>`;
+  return html`<span class="chip ${tone}"><i aria-hidden="true">${["complete", "succeeded"].includes(status) ? "✓" : GLYPHS[tone]}</i> ${text}</span>`;
 }
 
 /**

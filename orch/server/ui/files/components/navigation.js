@@ -51,7 +51,7 @@ export function useProblems() {
   const named = new Set(raft?.Findings?.map((finding) => finding.ServerID).filter(Boolean));
   return {
     jobs: [broken(data?.Jobs), "broken", "bad"],
-    queue: [(data?.Jobs.waiting ?? 0) + (data?.Jobs.infeasible ?? 0), "waiting", "warn"],
+    queue: [(data?.Jobs.queued ?? 0) + (data?.Jobs["cannot fit"] ?? 0), "waiting", "warn"],
     allocations: [broken(data?.Allocations), "broken", "bad"],
     devices: [data?.Capacity.GPUsUnhealthy, "unhealthy", "bad"],
     clients: [data?.BrokenNodeCount, "broken", "bad"],

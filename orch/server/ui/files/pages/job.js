@@ -166,7 +166,7 @@ const TABS = {
   explain: [
     "Placement",
     Waiting,
-    (_, health) => health.Allocations.unplaced || health.Held || ["waiting", "infeasible"].includes(health.Status),
+    (_, health) => health.Allocations.unplaced || health.Held || ["queued", "cannot fit"].includes(health.Status),
   ],
   deployments: ["Deployments", Deployments, (_, health) => health.Deployment],
   versions: ["Versions", Versions],

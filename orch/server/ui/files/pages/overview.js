@@ -26,10 +26,10 @@ export function evidence(job) {
       time: Broken.ModifyTime,
       link: logLink(Broken),
     };
-  if (["waiting", "infeasible", "degraded"].includes(job.Status) || job.Held) {
+  if (["queued", "cannot fit", "degraded"].includes(job.Status) || job.Held) {
     const cause =
       job.Held ||
-      (job.Status === "infeasible" && job.QueueMessage) ||
+      (job.Status === "cannot fit" && job.QueueMessage) ||
       placementSummary(job.FailedTGAllocs) ||
       "Waiting to be scheduled";
     return {
@@ -126,7 +126,7 @@ function Summary({ data }) {
       ${data.BrokenNodeCount > BrokenNodes.length && html`<p><a href=${href("clients")}>All ${number(data.BrokenNodeCount)} broken nodes</a></p>`}`
     }
     <${Problems} title="Waiting for promotion" data=${data} shows=${(status) => status === "needs promotion"} />
-    <${Problems} title="Waiting jobs" data=${data} shows=${(status) => status === "waiting"} />
+    <${Problems} title="Waiting jobs" data=${data} shows=${(status) => status === "queued"} />
     <${Problems} title="Deployments in progress" data=${data} shows=${(status) => status === "deploying"} />
   </div>`;
 }

@@ -12,7 +12,7 @@ import { RayHolders, useRayHolders } from "./ray.js";
 
 const PAGE_SIZE = 50;
 
-const statusOf = (entry) => chip(entry.Reason === "infeasible" ? "infeasible" : "waiting");
+const statusOf = (entry) => chip(entry.Reason === "infeasible" ? "cannot fit" : "queued");
 
 function reasonOf({ Reason, Message }) {
   const isNamed = ["infeasible", "resources", "reserved"].includes(Reason) || Message.startsWith(Reason);
@@ -123,7 +123,7 @@ export function Waiting({ job, health }) {
     </section>`
     }
     ${!entry && health.Held && html`<p class="callout ${toneOf(health.Status)}">${health.Held}</p>`}
-    ${!entry && !health.Held && !isUnplaced && html`<p class="empty">${health.Status === "waiting" ? "The job waits for a scheduler." : "No allocation of this job is waiting."}</p>`}
+    ${!entry && !health.Held && !isUnplaced && html`<p class="empty">${health.Status === "queued" ? "The job waits for a scheduler." : "No allocation of this job is waiting."}</p>`}
     ${holders && html`<${Holders} holders=${holders} />`}
     ${health.Held && html`<${Pipeline} job=${job} />`}
     ${

@@ -9,8 +9,6 @@ import { runLabel } from "./jobs.js";
 
 const PARAMS = { namespace: "*", mine: true, runs: true, details: true, unfinished: 10, finished: 5 };
 const POLL_MS = 2000;
-/** The status whose colour a state of this list has. */
-const STATUSES = { succeeded: "complete", queued: "waiting", "cannot fit": "infeasible", idle: "running" };
 
 function result(run) {
   const items = run.ItemsDone !== undefined && `${number(run.ItemsDone)} of ${number(run.ItemCount)} items done`;
@@ -20,7 +18,7 @@ function result(run) {
 
 const COLUMNS = {
   Run: (run) => html`${jobLink(run.ID, run.Namespace)}${runLabel(run)}`,
-  State: (run) => chip(STATUSES[run.State] ?? run.State, run.State),
+  State: (run) => chip(run.State),
   Duration: (run) => run.Duration && html`<span class="nowrap">${duration(run.Duration / 1e9)}</span>`,
   GPUs: (run) => (run.GPUs ? number(run.GPUs, 2) : ""),
   Submitted: (run) => ago(run.SubmitTime),

@@ -1,0 +1,159 @@
+"""A job's `State`, and its cause. Nomad's status calls every finished job `dead`, and a crash loop `running`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from operator import attrgetter
+from typing import NamedTuple
+
+from orch.core.job_state import allocs
+from orch.core.job_state.releases import release_state
+from orch.core.job_state.tally import Tally, is_sleeping
+from orch.core.state.snapshot import Snapshot
+from orch.core.state.workloads.outcome import Outcome, shown_outcome
+from orch.model.allocs.alloc import PENDING, RUNNING, Allocation
+from orch.model.allocs.termination import Reason, Termination
+from orch.model.jobs.job import BATCH, DEAD, SYSBATCH, Job
+from orch.model.jobs.state import OF_OUTCOME, State, Verdict
+from orch.model.runs import stalls
+from orch.model.runs.kinds import has_calls
+from orch.model.scheduling import deployment as deployments
+from orch.model.scheduling.deployment import Deployment
+from orch.model.scheduling.waiting import INFEASIBLE, Waiting
+from orch.model.spec.files.durations import format_duration
+from orch.task.pasting import job_command
+
+
+class Condition(NamedTuple):
+    """A job's state, with the evidence for it. `outcome` is that of a job that has ended.
+
+    `unplaced` allocations wait for a node. They are `missing`, unless they are queued batch work.
+    """
+
+    job: Job
+    state: State
+    tally: Tally
+    unplaced: int
+    deployment: Deployment | None
+    outcome: Outcome | None
+    missing: int
+
+
+def condition_of(view: Snapshot, job: Job, tally: Tally) -> Condition:
+    """`tally` is what `tally_of` gives, which a caller may cache."""
+    summary = view.job_summary(job.namespace, job.id)
+    is_wanted = not job.stop and job.status != DEAD
+    unplaced = sum(group.queued for group in summary.summary.values()) if summary and is_wanted else 0
+    is_queued_work = job.type in (BATCH, SYSBATCH) or view.job_hold(job.namespace, job.id) is not None
+    deployment = view.latest_deployment(job.namespace, job.id)
+    if deployment is not None and deployment.job_create_index != job.create_index:
+        deployment = None
+    outcome = shown_outcome(view, job) if job.status == DEAD or job.stop else None
+    if outcome is not None and outcome.reason is None:
+        outcome = None
+    found = Condition(job, State.UNKNOWN, tally, unplaced, deployment, outcome, 0 if is_queued_work else unplaced)
+    return found._replace(state=_state_without_work(view, found) or _state_of_work(view, found))
+
+
+def _state_without_work(view: Snapshot, found: Condition) -> State | None:
+    """The state of a job that wants no allocation now."""
+    job = found.job
+    if found.outcome is not None:
+        return OF_OUTCOME[found.outcome.status]
+    if job.is_periodic:
+        return State.PERIODIC
+    if job.is_parameterized:
+        return State.PARAMETERIZED
+    if view.job_hold(job.namespace, job.id) is not None:
+        return State.QUEUED
+    if not is_sleeping(job):
+        return None
+    release = release_state(view, job)
+    return State.FAILED if release.verdict is Verdict.FAILED and release.serving_version is None else State.SLEEPING
+
+
+def _state_of_work(view: Snapshot, found: Condition) -> State:
+    job, tally, deployment = found.job, found.tally, found.deployment
+    counts = tally.counts
+    if counts[allocs.CRASH_LOOP]:
+        return State.CRASH_LOOP
+    if tally.broken or tally.stalled or (found.missing and counts[RUNNING]):
+        is_alive = any(counts[live] for live in (RUNNING, PENDING, allocs.FAILING_CHECK, allocs.FAILING_STORE))
+        if is_alive:
+            return State.DEGRADED
+        # Batch work has failed only once it has ended; until then a replacement is due.
+        return State.QUEUED if job.type == BATCH else State.FAILED
+    has_worker = has_calls(job) and (counts[RUNNING] or counts[PENDING])  # any worker does all the work
+    # The scheduler counts a new job's unplaced allocations only after it has put the job into the queue.
+    is_new = job.status == PENDING and any(group.count for group in job.task_groups)
+    if (found.unplaced or is_new) and not has_worker:
+        return State.CANNOT_FIT if waiting_of(view, job).reason == INFEASIBLE else State.QUEUED
+    if deployment is not None and deployment.is_active:
+        return State.NEEDS_PROMOTION if _needs_promotion(deployment) else State.DEPLOYING
+    if deployment is not None and deployment.status == deployments.FAILED and deployment.job_version == job.version:
+        return State.DEPLOYMENT_FAILED
+    if not any(group.count for group in job.task_groups):
+        return State.SCALED_TO_ZERO
+    if counts[PENDING] and not counts[RUNNING]:
+        return State.STARTING
+    if job.status == DEAD:  # a service whose allocations are gone
+        return State.UNKNOWN
+    return State.RUNNING
+
+
+def _needs_promotion(deployment: Deployment) -> bool:
+    """Whether all canaries are healthy, and only an operator can promote them."""
+    groups = [group for group in deployment.task_groups.values() if group.desired_canaries and not group.promoted]
+    are_healthy = all(group.healthy_allocs >= group.desired_canaries for group in groups)
+    is_manual = not all(group.auto_promote for group in groups)
+    return deployment.status == deployments.RUNNING and are_healthy and is_manual
+
+
+def waiting_of(view: Snapshot, job: Job) -> Waiting:
+    """Why the job is in the queue. Like the queue, this reads the newest blocked evaluation."""
+    newest = max(view.blocked_evals_by_job(job.namespace, job.id), key=attrgetter("modify_index"), default=None)
+    return (newest.waiting if newest else None) or Waiting()
+
+
+def hold_reason(view: Snapshot, job: Job) -> str:
+    """Why the job may not enter the queue yet, or ever; empty if it may."""
+    hold = None if job.stop else view.job_hold(job.namespace, job.id)
+    if hold is None:
+        return ""
+    if hold.failure or not hold.waiting_for:
+        return hold.failure or f"Waiting for a free slot of {hold.parent_id}"
+    return f"Waiting for {', '.join(hold.waiting_for)} to succeed"
+
+
+def describe_stall(job: Job, members: Sequence[Allocation]) -> str:
+    """The problem of allocations that are quiet together."""
+    quiet = stalls.describe_quiet(len(members), format_duration(stalls.REPORT_AFTER))
+    stacks = job_command("orch job stacks", job.id, job.namespace)
+    return f"{quiet}; `{stacks}` shows what the processes are doing"
+
+
+def cause_of(view: Snapshot, found: Condition, now: int) -> str:
+    """Why a job has failed, is broken or waits; empty for any other job."""
+    job, outcome, tally = found.job, found.outcome, found.tally
+    if outcome is not None:
+        if found.state is not State.FAILED:
+            return ""
+        return _plain_failure(outcome.failures[0].termination) if outcome.failures else outcome.message
+    is_queued = found.state in (State.QUEUED, State.CANNOT_FIT)
+    if is_queued and (reason := hold_reason(view, job) or waiting_of(view, job).message):
+        return reason
+    if tally.stalled:
+        return describe_stall(job, tally.stalled[0])
+    if tally.broken:
+        return allocs.cause(tally.broken[0], now)[1]
+    if job.endpoint is not None and (release := release_state(view, job)).verdict is Verdict.FAILED:
+        return f"the release of version {release.version} has failed: {release.replica_cause or release.cause}"
+    if found.deployment is not None and found.state is State.DEPLOYMENT_FAILED:
+        return found.deployment.status_description
+    return ""
+
+
+def _plain_failure(how: Termination) -> str:
+    if how.reason is Reason.TIME_LIMIT:
+        return "reached its time limit"
+    return f"exited with code {how.exit_code}" if how.message == f"Exit Code: {how.exit_code}" else how.message
