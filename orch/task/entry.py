@@ -17,6 +17,14 @@ PACKAGE = "orch_task"
 ARCHIVE = ".zip"
 """Appended to the directory of this package in an upload, it names the archive of the other modules."""
 PLAN = "plan.json"
+SECRET_ARGUMENTS = "ORCH_ARGUMENTS"
+"""A secret with the position and the text of each argument that the plan, which is stored in clear, must not show."""
+
+
+def restore_arguments(*, into: list[str]) -> None:
+    """Complete the words of a command or a script. The program does not inherit the secret."""
+    for position, word in json.loads(os.environ.pop(SECRET_ARGUMENTS, "[]")):
+        into[position] = word
 
 
 def main() -> int:
@@ -34,6 +42,7 @@ def main() -> int:
         plan = json.load(file)
     if sys.argv[1] == "calls":
         return int(importlib.import_module(f"{PACKAGE}.calls.start").run_calls(plan, local))
+    restore_arguments(into=plan.get("command") or plan.get("script"))
     return int(importlib.import_module(f"{PACKAGE}.launch").start_upload(plan, local))
 
 

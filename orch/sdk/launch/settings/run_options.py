@@ -29,6 +29,7 @@ from orch.sdk.launch.settings.run_devices import device_settings
 from orch.sdk.launch.settings.run_inputs import Volume, inside, output_name
 from orch.sdk.launch.settings.run_names import command_line, new_job_id
 from orch.sdk.launch.settings.run_variables import SECRET_BLOCK, RunVariables, env_files_of, variables_of
+from orch.sdk.launch.settings.secret_arguments import withhold_arguments
 from orch.sdk.launch.uploads import git_state, upload
 from orch.sdk.launch.uploads.git_directory import git_directory
 from orch.sdk.launch.uploads.libraries import SAVING, saving_package
@@ -289,6 +290,13 @@ class RunOptions:
             return client, {**kept, "checkpoint": start.checkpoint}, start.generation
         return client, dict(kept), start.generation
 
+    def _without_secrets(self, plan: Plan) -> tuple[Plan, RunVariables]:
+        """The plan that may be stored in clear, and the run's variables. Raises: BadRequest."""
+        has_regions = bool(self.job.get("regions"))  # such a run can store no secrets
+        plan, variables = withhold_arguments(plan, self.variables, {} if has_regions else os.environ)
+        variables.check(has_regions=has_regions)
+        return plan, variables
+
     def prepare(
         self,
         name: str,
@@ -300,8 +308,7 @@ class RunOptions:
         connect: Callable[[], Client],
     ) -> PreparedRun:
         """The run's job and input. `connect` is called after the checks that need no cluster."""
-        variables = self.variables
-        variables.check(has_regions=bool(self.job.get("regions")))
+        plan, variables = self._without_secrets(plan)
         environment = RunEnvironment(
             self.root, self.settings, plan, variables.known_values, uploads_directory=self.uploads_directory
         )
