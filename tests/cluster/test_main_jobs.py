@@ -1,6 +1,6 @@
 """One real Ray cluster runs a job file, a script, a function and an endpoint. None of this needs root."""
 
-import os
+import json
 import subprocess
 import sys
 import tempfile
@@ -82,7 +82,8 @@ def test_a_function_returns_its_values(run, tmp_path):
 def test_an_endpoint_responds_at_its_url(run, tmp_path):
     (tmp_path / "greeting").write_text("hello")
     server = "exec python -m http.server --bind 127.0.0.1 $PORT"
-    network = ["-network=host"] if os.geteuid() else []  # only root can make a bridge
+    has_bridge = json.loads(run(BIN / "orch", "operator", "api", "/v1/ingress"))["HasBridge"]
+    network = [] if has_bridge else ["-network=host"]
     url = run(BIN / "orch", "serve", "-name", "files", *network, *SMALL, "--", "sh", "-c", server).strip()
     headers = {"Authorization": f"Bearer {run(BIN / 'orch', 'endpoint', 'token', 'files').strip()}"}
     with build_opener(ProxyHandler({})).open(Request(f"{url}/greeting", headers=headers), timeout=60) as response:

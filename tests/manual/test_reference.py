@@ -22,6 +22,7 @@ TASK_SOURCES = (
 """Modules in which every string of the form `UPPER_CASE` is the name of a task's variable."""
 INTERNAL = {
     "ORCH_USER_HOME",
+    "ORCH_OWNER_SECRET_FILE",
     "ORCH_ZYGOTE_ROLE",
     "ORCH_AGENT_HANDOVER",
     "ORCH_DEDICATED",
