@@ -179,14 +179,19 @@ def get(name: str) -> bytes:
 
 def find(name: str) -> bytes | None:
     """As `get`, but None for a blob that does not exist yet."""
+    return request_if_present("GET", f"/v1/blob/{name}")
+
+
+def request_if_present(method: str, path: str, body: bytes = b"") -> bytes | None:
+    """As `request`, but None for status 404."""
     status = 0
 
     def attempt() -> tuple[int, bytes]:
         nonlocal status
-        status, data = exchange("GET", f"/v1/blob/{name}?{_job_query()}", b"")
+        status, data = exchange(method, f"{path}?{_job_query()}", body)
         return 200 if status == 404 else status, data
 
-    content = _until_accepted(f"GET /v1/blob/{name}", attempt)
+    content = _until_accepted(f"{method} {path}", attempt)
     return None if status == 404 else content
 
 

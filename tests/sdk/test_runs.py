@@ -114,6 +114,20 @@ def test_a_secret_reaches_the_script_but_not_the_job_and_ends_with_the_job(runni
         running.cluster.client.get(f"/v1/var/nomad/jobs/{job.id}")
 
 
+@pytest.mark.parametrize("flags", [[], ["-array=0-0"]])
+def test_a_secret_as_an_argument_reaches_the_program_but_is_not_stored(running, tmp_path, monkeypatch, flags):
+    monkeypatch.setenv("KEY", "made-up-123")
+    write(tmp_path, {"show.py": "import sys; print(sys.argv[1][::-1], open('../plan.json').read())"})
+    done = cli(
+        running, tmp_path, "run", "-detach", *flags, "-memory=200MiB", "-secret=KEY", "show.py", "--key=made-up-123"
+    )
+    job = running.cluster.job(done.stdout.strip())
+    output = "".join(lines(job))
+    summary = json.dumps(running.cluster.client.get("/v1/runs/summary", job=job.id).data)
+    assert "321-pu-edam=yek--" in output and "--key=<KEY>" in summary
+    assert "made-up" not in output + summary + json.dumps([job.describe(), job.allocations()])
+
+
 @pytest.mark.parametrize("flags", [[], ["-array=0-0"], ["-nodes=1"]])
 def test_an_env_file_reaches_the_program_with_the_runs_own_home_and_path(running, tmp_path, flags):
     tool = '#!/bin/sh\necho "$KEY|$URL|${DATA#"$HOME"}|${OUT#"$(pwd)"}|$ID|${PATH%%:*}"\n'
@@ -296,6 +310,15 @@ def test_a_private_ray_has_what_was_allocated_and_leaves_no_process(running, sta
         total = ray.cluster_resources()
         print(len(ray.nodes()), total["CPU"], (total["memory"] + total["object_store_memory"]) / 2**20)
         print(ray.get(ray.remote(lambda: os.environ.get("RANK")).remote()), len(os.environ["RAY_AUTH_TOKEN"]))
+        import socket, ssl
+        for node in ray.nodes():
+            address = node["NodeManagerAddress"], node["NodeManagerPort"]
+            context = ssl.create_default_context(cafile=os.environ["RAY_TLS_CA_CERT"])
+            context.set_alpn_protocols(["h2"])
+            context.wrap_socket(socket.create_connection(address), server_hostname=address[0]).close()
+            here = ray.util.scheduling_strategies.NodeAffinitySchedulingStrategy(node["NodeID"], soft=False)
+            large = ray.remote(lambda: bytes(1 << 20)).options(scheduling_strategy=here).remote()
+            assert len(ray.get(large)) == 1 << 20
         ray.remote(type("Left", (), {})).options(name="left", lifetime="detached").remote()
     """
     job = start(code, ray=True, nodes=2, memory=2000)

@@ -60,12 +60,12 @@ def tls_variables(token: bytes, home: Path, names: Iterable[str] = ()) -> dict[s
     ca, key = directory / "ca.pem", directory / "key.pem"
     certificate = directory / f"host-{_digest(' '.join(subjects).encode())}.pem"
     if not all(map(Path.exists, (ca, key, certificate))):
-        for path, text in zip((ca, key, certificate), _issue(token, subjects), strict=True):
+        for path, text in zip((ca, key, certificate), host_certificates(token, subjects), strict=True):
             write_private(path, text)
     return dict(zip(VARIABLES, ("1", str(ca), str(certificate), str(key)), strict=True))
 
 
-def _issue(token: bytes, subjects: list[str]) -> tuple[str, str, str]:
+def host_certificates(token: bytes, subjects: list[str]) -> tuple[str, str, str]:
     """The CA, the host's key and the host's certificate. The key is derived too, so concurrent writers agree."""
     from orch.common.platform.certificates import KeyPair, derived_key, issue, public_key_of
 

@@ -2,7 +2,7 @@
 
 Rank 0 stores the address and the token in a blob that only the job's tasks can read, and listens on the gang's port.
 Each other member connects, receives the blob's name, and reports when its raylet runs. The member ends when that
-connection closes.
+connection closes. Between nodes, Ray speaks TLS with certificates that the servers derive from that token.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from .. import environment
-from ..node_api import get, put
+from ..node_api import get, put, request_if_present
 from .children import POLL_SECONDS, run_all
 
 LOOPBACK = "127.0.0.1"
@@ -33,6 +33,8 @@ MIN_OBJECT_STORE = 80 << 20
 GANG_VARIABLES = ("RANK", "WORLD_SIZE", "MASTER_", "NODE_RANK", "LOCAL_RANK", "LOCAL_WORLD_SIZE", "PET_", "JAX_COORD")
 """Prefixes of the variables that would make each Ray worker take itself for a rank."""
 QUIET = {"RAY_USAGE_STATS_ENABLED": "0", "RAY_USAGE_STATS_REPORT_URL": "off"}
+TLS_FILES = {"RAY_TLS_CA_CERT": "CA", "RAY_TLS_SERVER_CERT": "Certificate", "RAY_TLS_SERVER_KEY": "Key"}
+"""Ray's variable for each field of the servers' response."""
 _VERSIONS = "import importlib.metadata as m, platform; print('Ray', m.version('ray'), 'on', platform.python_version())"
 
 
@@ -82,12 +84,27 @@ def reserved_port() -> Iterator[int]:
         yield port
 
 
+def _use_tls(token: str, host: str) -> bool:
+    """Set Ray's variables for this node's certificate. False during an upgrade from servers that issue none."""
+    body = json.dumps({"Token": token, "Address": host}).encode()
+    response = request_if_present("PUT", "/v1/runs/ray-certificate", body)
+    if response is None:
+        return False
+    for variable, field in TLS_FILES.items():
+        descriptor, os.environ[variable] = tempfile.mkstemp(".pem", "ray-", os.environ["NOMAD_SECRETS_DIR"])
+        with open(descriptor, "w") as file:
+            file.write(json.loads(response)[field])
+    os.environ["RAY_USE_TLS"] = "1"
+    return True
+
+
 def _lead(ray: _Ray, command: Sequence[str], rendezvous: tuple[str, int], size: int, ports: tuple[int, int]) -> int:
     family = socket.AF_INET6 if ":" in rendezvous[0] else socket.AF_INET
     port, client_port = ports
     address = f"[{ray.host}]:{port}" if ":" in ray.host else f"{ray.host}:{port}"
     token, name = secrets.token_hex(32), f"private-ray-{os.environ['NOMAD_ALLOC_ID']}"
-    put(name, json.dumps({"address": address, "token": token, "versions": ray.versions}).encode())
+    has_tls = size > 1 and "RAY_USE_TLS" not in os.environ and _use_tls(token, ray.host)
+    put(name, json.dumps({"address": address, "token": token, "versions": ray.versions, "has_tls": has_tls}).encode())
     head = ["--head", f"--port={port}", "--include-dashboard=false", "--disable-usage-stats"]
     head.append(f"--ray-client-server-port={client_port}")  # the default port may be in use by the host's Ray
     with (
@@ -127,6 +144,8 @@ def _follow(ray: _Ray, rendezvous: tuple[str, int], rank: int) -> int:
                 f"rank {rank} has {ray.versions}, but rank 0 has {head['versions']}. A Ray cluster needs one version "
                 "of each: pin ray in the requirements, or run in an image"
             )
+        if head.get("has_tls") and not _use_tls(head["token"], ray.host):
+            sys.exit(f"rank {rank} got no certificate for this job's Ray, although rank 0 did: start the run again")
         with ray.running([f"--address={head['address']}"], head["token"], is_head=False):
             connection.sendall(b"+")
             for number in (signal.SIGINT, signal.SIGTERM):  # the program on rank 0 needs its workers to save its work

@@ -1,4 +1,4 @@
-"""What the CLI and the web UI show of runs. These routes are not part of the stable API."""
+"""What the CLI and the web UI show of runs, and certificates for `-ray`. These routes are no stable API."""
 
 from __future__ import annotations
 
@@ -6,14 +6,19 @@ from typing import Any
 
 import msgspec
 
+from orch.common.platform.derived_certificates import host_certificates
 from orch.common.protocols import to_server
 from orch.common.protocols.messages import CallRequest
 from orch.core.state.rows.steps import Steps, batches
 from orch.core.state.snapshot import Snapshot
+from orch.model.errors import BadRequest, NotFound
 from orch.model.jobs.job import DEAD
+from orch.model.levels import TLS_LEVEL
+from orch.model.record import Record
 from orch.model.runs.kinds import has_upload
+from orch.model.util.addresses import is_ip_address
 from orch.model.work import WorkClass
-from orch.server.api.http.permissions import READ_JOB
+from orch.server.api.http.permissions import OWN_JOB, READ_JOB
 from orch.server.api.http.query import Query
 from orch.server.api.http.routes import Found, call, read
 from orch.server.api.routes.blobs import job_of
@@ -65,3 +70,28 @@ async def run_counts(server: Server, query: Query) -> Any:
 async def run_summary(server: Server, query: Query) -> Any:
     """The `RunSummary` of the `job`, also from history."""
     return msgspec.to_builtins(await summarize(server, query, await find_run(server, job_of(query))))
+
+
+class RayMember(Record):
+    """A node of a private Ray, with that Ray's token."""
+
+    token: str
+    address: str
+
+
+@call("/v1/runs/ray-certificate", needs=OWN_JOB)
+async def issue_ray_certificate(server: Server, query: Query) -> Any:
+    """The CA that follows from the caller's own token, and a key and certificate for its address. Nothing is stored.
+
+    A run's launcher has only the standard library, and cannot issue these itself.
+    Below the level, the route is absent as on an older server, so that all members of a gang get one answer.
+    """
+    member = query.read(RayMember)
+    if not (member.token and is_ip_address(member.address)):
+        raise BadRequest("a certificate needs a Token, and an IP address in Address")
+    await server.replica.read_barrier()
+    if server.state().level < TLS_LEVEL:
+        raise NotFound("a private Ray has TLS only once the upgrade is finalized")
+    subjects = sorted({"localhost", "127.0.0.1", "::1", member.address})
+    ca, key, certificate = host_certificates(member.token.encode(), subjects)
+    return {"CA": ca, "Key": key, "Certificate": certificate}
