@@ -27,9 +27,9 @@ def blob(size):
     return DataRecord(name="result", content=Content(size=size, inline=bytes(size)))
 
 
-def test_caches_and_kept_results_count_and_a_negative_claim_does_not(single, monkeypatch):
+def test_caches_and_history_count_and_a_negative_claim_does_not(single, monkeypatch):
     monkeypatch.setattr(type(parts_of(single).host), "cached_bytes", lambda *_: asyncio.sleep(0, 30))
-    monkeypatch.setattr("orch.server.run_data.commits.kept_bytes", lambda *_: 6)
+    single.do(single.parts.server.run_data.contents.write(("default", key_of(HISTORY_OWNER), 0), {"piece": bytes(6)}))
     limit(single, 100)
     with single.node(only_adds=True) as remote:
         remote.commit(blob(14))
@@ -97,12 +97,12 @@ def test_idle_members_of_an_unfinished_upload_are_dropped(single, monkeypatch):
         assert len([chunk for chunk in found(single) if chunk and chunk.address]) == left
 
 
-def test_caches_count_against_a_commit_and_history_counts_against_nothing(single, monkeypatch):
+def test_caches_and_history_count_against_a_commit(single, monkeypatch):
     monkeypatch.setattr(parts_of(single).host, "cached_bytes", lambda _: asyncio.sleep(0, 30))
     single.do(
         single.parts.server.run_data.contents.write(("default", key_of(HISTORY_OWNER), 0), {"piece": bytes(5000)})
     )
-    limit(single, 100)
+    limit(single, 5100)
     with single.node(only_adds=True) as remote:
         assert remote.reserve([(bytes(32), 70)], 0)
         with pytest.raises(BadRequest, match="30 bytes of caches"):
