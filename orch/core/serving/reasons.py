@@ -16,12 +16,12 @@ from orch.model.spec.files.durations import format_duration
 from orch.task.pasting import shell_command
 
 
-def state_name(job: Job, replicas: Replicas) -> str:
+def state_name(state: Snapshot, job: Job, replicas: Replicas) -> str:
     """The endpoint's state in one word. An endpoint with only sick replicas is `starting`, and `sickness` explains."""
     if job.stop:
         return "stopped"
     if not replicas.wanted:
-        return "sleeping"
+        return "failed" if release_failure(state, job, replicas) else "sleeping"
     return "ready" if replicas.healthy else "starting"
 
 
@@ -56,10 +56,7 @@ def sickness(job: Job, replicas: Replicas) -> str:
 
 
 def release_failure(state: Snapshot, job: Job, replicas: Replicas) -> str:
-    """Says that the current release has failed, and that no replica serves; otherwise empty.
-
-    Such an endpoint goes to sleep as any idle endpoint does, and would then look sound.
-    """
+    """Says that the current release has failed, and that no replica serves; otherwise empty."""
     deployment = state.latest_deployment(job.namespace, job.id)
     if job.stop or replicas.healthy or deployment is None or deployment.status != DEPLOYMENT_FAILED:
         return ""
@@ -102,5 +99,5 @@ def _start_up(replica: Allocation, check: str) -> str:
     """What a starting replica has yet to do."""
     if replica.client_status == PENDING:
         return f"replica {replica.id[:8]} has yet to start on node {replica.node_name}"
-    action = f"passed the check {check}" if check else "responded"
+    action = f"passed the check {check}" if check else "responded to / without a server error"
     return f"replica {replica.id[:8]} has not {action} yet"

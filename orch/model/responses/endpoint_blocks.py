@@ -23,7 +23,7 @@ class ServedRelease(TypedDict, total=False):
 
 
 class EndpointStatus(TypedDict, total=False):
-    """An endpoint's status. `state` is `stopped`, `sleeping`, `starting` or `ready`; each ingress has a URL."""
+    """An endpoint's status. `state` is `stopped`, `sleeping`, `failed`, `starting` or `ready`."""
 
     Namespace: str
     Name: str

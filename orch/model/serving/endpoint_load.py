@@ -82,7 +82,7 @@ class ServedRelease(Record, omit_defaults=False):
 
 
 class EndpointStatus(Record, omit_defaults=False):
-    """An endpoint's status. `state` is `stopped`, `sleeping`, `starting` or `ready`; each ingress has a URL."""
+    """An endpoint's status. `state` is `stopped`, `sleeping`, `failed`, `starting` or `ready`."""
 
     namespace: str
     name: str

@@ -32,7 +32,7 @@ class EndpointHandle:
     job: JobHandle
 
     def status(self) -> dict[str, Any]:
-        """`State` (`ready`, `starting`, `sleeping`, `stopped`), `URLs`, `Count`, `Problems` and `Points`."""
+        """`State` (`ready`, `starting`, `sleeping`, `failed`, `stopped`), `URLs`, `Count`, `Problems` and `Points`."""
         return dict(self._status())
 
     def _status(self, *, sync: bool = False) -> responses.EndpointStatus:

@@ -171,7 +171,7 @@ class EndpointWatch:
         return EndpointStatus(
             namespace=job.namespace,
             name=job.id,
-            state=state_name(job, replicas),
+            state=state_name(state, job, replicas),
             urls=tuple(dict.fromkeys(report.url + path for report in reports if report.url)),
             needs_token=ACL_ENABLED.of(options),
             has_cluster_certificate=TLS_HTTP.of(options) and not INGRESS_CERT_FILE.text(options),

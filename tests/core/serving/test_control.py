@@ -386,7 +386,7 @@ def drain(world, spec):
     [
         ({}, lambda *_: None, "each ready replica has 8 open request(s)"),
         ({"idle_timeout": 2}, lambda *_: None, "the endpoint is waking"),
-        ({}, release, "has not responded yet"),
+        ({}, release, "has not responded to / without a server error yet"),
         ({"check": "/health"}, release, "has not passed the check /health yet"),
         ({}, crash, "has failed, and will be replaced"),
         ({}, drain, "finishes its requests, for at most 2m"),
@@ -463,7 +463,7 @@ def test_a_failed_release_is_reverted_with_its_range():
 )
 def test_the_name_of_a_state(is_stopped, replicas, name):
     world, _ = serving()
-    assert reasons.state_name(world.job("chat").changed(stop=is_stopped), replicas) == name
+    assert reasons.state_name(world.state, world.job("chat").changed(stop=is_stopped), replicas) == name
 
 
 # --- rare turns ------------------------------------------------------------------------------------------------------

@@ -212,7 +212,7 @@ async def test_an_endpoint_that_sleeps_after_its_release_has_failed_says_so(worl
         failure = (f"the last deployment has failed ({description}): see `orch job status chat`",)
         assert (world.status().state, world.status().problems) == ("starting", failure)
     await world.run(15)
-    assert (world.status().state, world.status().problems) == ("sleeping", failure)
+    assert (world.status().state, world.status().problems) == ("failed", failure)
     world.serve("chat", Check="/health")
     await world.run(15)
     assert (world.status().state, world.status().problems) == ("sleeping", ())
