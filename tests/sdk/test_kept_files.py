@@ -29,8 +29,11 @@ def downloaded(job, tmp_path, **how):
 @pytest.mark.parametrize("command", ["run", "shell"])
 def test_a_run_keeps_all_but_its_scratch(running, tmp_path, command):
     script = "mkdir tmp; echo 1 > tmp/a; echo 2 > model"
-    words = ["-name", f"scratch-{command}", "-scratch", "tmp", *(["sh"] if command == "run" else [])]
-    done = cli(running, tmp_path, command, *words, stdin=f"{script}; exit\n")
+    flags = ("-name", f"scratch-{command}", "-scratch", "tmp")
+    if command == "shell":
+        done = cli(running, tmp_path, "shell", *flags, stdin=f"{script}; exit\n")
+    else:
+        done = cli(running, tmp_path, "run", *flags, "sh", "-c", script)
     assert done.returncode == 0, done.stderr
     listed = cli(running, tmp_path, "outputs", "-list", f"scratch-{command}")
     assert listed.stdout.split() == ["2", "model"], listed.stderr

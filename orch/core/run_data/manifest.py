@@ -88,7 +88,9 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
 
     A generation has what the run wrote below `checkpoint` and `outputs`, in any attempt. Uploaded files that the run
     did not change are not among its `entries`. `removed` are the uploaded or restored entries that the run deleted.
-    `left` names some of the `left_count` other new files, which stay on the node.
+    `left` names the other new files that the store lacks; a node of 0.6.0 has named only some of the `left_count`.
+
+    The fields are the stored encoding. Readers ask for the `files` of a role.
     """
 
     version: int = VERSION
@@ -101,11 +103,11 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     unchanged: tuple[Entry, ...] = ()
     """What is still as uploaded below `checkpoint` and `outputs`, for a download to a directory that lacks it."""
     edited: tuple[Entry, ...] = ()
-    """The other files that the run has changed or created. No attempt starts from these files."""
+    """The other files that the run has changed or created."""
     hidden_edits: int = 0
     """How many of the `edited` files the API has left out, because the reader may not see the upload."""
     unstored: tuple[bytes, ...] = ()
-    """Some of the `unstored_count` other uploaded files that the run deleted, or changed and did not store."""
+    """As `left`, the other uploaded files that the run deleted, or changed and did not store."""
     unstored_count: int = 0
     local_directories: tuple[bytes, ...] = ()
     """The absolute paths at which the task saw `local`, which give absolute links their meaning."""
@@ -154,15 +156,6 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     def stored_entries(self) -> tuple[Entry, ...]:
         """All entries whose chunks the manifest needs."""
         return *self.entries, *self.unchanged, *self.edited
-
-    @property
-    def edited_uploads(self) -> tuple[Entry, ...]:
-        return tuple(entry for entry in self.edited if entry.uploaded_digest)
-
-    @property
-    def new_files(self) -> tuple[Entry, ...]:
-        """The stored files that are neither uploaded nor below `checkpoint` and `outputs`."""
-        return tuple(entry for entry in self.edited if not entry.uploaded_digest)
 
     @property
     def file_bytes(self) -> int:

@@ -1,7 +1,4 @@
-"""A generation holds a checkpoint and outputs. History can evict the checkpoint alone, so small outputs stay.
-
-The new files that no output names are evicted with the checkpoint.
-"""
+"""A generation holds a checkpoint and outputs. History can evict the checkpoint alone, so small outputs stay."""
 
 from __future__ import annotations
 
@@ -11,7 +8,7 @@ from msgspec.structs import replace
 
 from orch.common.run_data.transfer import Sender, read_generation
 from orch.core.run_data import protocol
-from orch.core.run_data.manifest import Manifest, chunks_of, entries_below
+from orch.core.run_data.manifest import Manifest, chunks_of
 from orch.core.state.run_data import stored
 from orch.model.jobs.job_history import HistoryKey
 from orch.model.run_data.stored import DataRecord, DataSweep, Generation, Part, split_digests
@@ -56,7 +53,4 @@ async def drop_checkpoints(backend: Backend, key: HistoryKey) -> None:
 
 
 def _outputs(store: BlockingChunks, generation: Generation) -> Manifest:
-    manifest = read_generation(store, generation)
-    unchanged = tuple(entries_below(manifest.unchanged, manifest.outputs))
-    entries = tuple(manifest.below(manifest.outputs))
-    return replace(manifest, entries=entries, unchanged=unchanged, edited=manifest.edited_uploads, checkpoint=b"")
+    return read_generation(store, generation).without_checkpoint()

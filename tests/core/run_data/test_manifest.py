@@ -101,12 +101,6 @@ def test_an_upload_is_unchanged_only_if_no_rank_has_touched_the_file():
     assert (merged.checkpoint, merged.unchanged, merged.edited) == (b"first", (kept,), first.edited)
 
 
-def test_edited_uploads_and_new_files_are_told_apart_by_the_uploaded_digest():
-    edited, new = Entry(b"edited", uploaded_digest=b"u" * 32), Entry(b"new")
-    both = Manifest(edited=(edited, new))
-    assert (both.edited_uploads, both.new_files) == ((edited,), (new,))
-
-
 @pytest.mark.parametrize("field", ["entries", "unchanged", "edited", "removed"])
 def test_no_list_of_a_manifest_leaves_its_directory_or_misstates_a_size(field):
     for entry in [Entry(b"../up")] + [Entry(b"a", size=1)] * (field != "removed"):

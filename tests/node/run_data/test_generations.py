@@ -48,7 +48,7 @@ def test_a_generation_has_what_the_run_did_to_its_upload_in_any_attempt(run):
         b"late": (b"", False),
     }
     assert [(entry.path, entry.chunks) for entry in manifest.removed] == [(b"local/code/out/gone", b"")]
-    assert ([entry.path for entry in manifest.new_files], manifest.left_count) == ([b"local/code/model.pt"], 0)
+    assert ([entry.path for entry in manifest.edited], manifest.left_count) == ([b"local/code/model.pt"], 0)
 
 
 def test_small_files_outlast_disk_pressure(run):
@@ -123,7 +123,7 @@ def test_a_gangs_unchanged_uploads_are_those_that_no_rank_changed_and_reveal_no_
 def test_an_installers_files_are_not_kept(run):
     run.start('write("build/lib/a.py"), write("uv.lock"), write("build/model.pt")', {"script": b""})
     run.end()
-    assert [entry.path for entry in run.manifest().new_files] == [b"local/code/build/model.pt"]
+    assert [entry.path for entry in run.manifest().edited] == [b"local/code/build/model.pt"]
 
 
 def test_an_uploaded_file_is_not_the_runs_output(run):

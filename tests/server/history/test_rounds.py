@@ -134,7 +134,7 @@ async def test_the_record_of_a_kept_worker_has_its_counts_and_is_not_idle(server
     assert await HistoryKeeper(server.history)._calls(job) == OutcomePage(total=2, succeeded=2)
 
 
-def test_an_evicted_checkpoint_leaves_all_outputs_and_the_edited_uploads(monkeypatch):
+def test_an_evicted_checkpoint_leaves_all_outputs_and_all_other_files(monkeypatch):
     score, uploaded, weights = (Entry(path) for path in (b"out/score", b"out/readme", b"state/weights"))
     edit = Entry(b"train.py", uploaded_digest=b"d")
     whole = Manifest(
@@ -145,5 +145,5 @@ def test_an_evicted_checkpoint_leaves_all_outputs_and_the_edited_uploads(monkeyp
         edited=(edit, Entry(b"new")),
     )
     monkeypatch.setattr(checkpoints, "read_generation", lambda *_: whole)
-    left = Manifest(outputs=(b"out",), entries=(score,), unchanged=(uploaded,), edited=(edit,))
+    left = Manifest(outputs=(b"out",), entries=(score,), unchanged=(uploaded,), edited=(edit, Entry(b"new")))
     assert checkpoints._outputs(None, ()) == left

@@ -149,7 +149,7 @@ async def item_outputs(server: Server, job: Job) -> Outputs | None:
     )
 
 
-async def tree_of_items(server: Server, job: Job, item: int | None, role: Role) -> ServedTree:
+async def tree_of_items(server: Server, job: Job, item: int | None, role: Role = Role.OUTPUTS) -> ServedTree:
     """The files of one finished item, or of all. Raises: OrchError."""
     reader = _Reader(MAX_TREE_FILES, item, role)
     await _read(server, job, reader, math.inf)

@@ -170,7 +170,6 @@ def test_a_setting_reaches_the_job(run, settings, expected):
     a_pair_to_publish=({"publish": [("model", "out")]}, TypeError, "publish is a list of strings"),
     a_root_beside_the_directory=({"root": "../other"}, BadRequest, "does not contain the working directory"),
     item_directories_without_an_array=({"item_directories": True, "outputs": ["out"]}, TypeError, "only to an array"),
-    item_directories_without_outputs=({"item_directories": True, "array": "0-1"}, TypeError, "array with outputs"),
     reuse_without_an_array=({"reuse": True}, TypeError, "reuse applies only to an array"),
     reuse_as_a_text=({"array": "0-1", "reuse": "yes"}, TypeError, "reuse is True or False"),
     a_file_as_the_checkpoint_of_items=({"array": "0-1", "checkpoint": "file"}, BadRequest, "checkpoint is a directory"),
