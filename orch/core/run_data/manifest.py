@@ -90,7 +90,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     did not change are not among its `entries`. `removed` are the uploaded or restored entries that the run deleted.
     `left` names the other new files that the store lacks; a node of 0.6.0 has named only some of the `left_count`.
 
-    The fields are the stored encoding. Readers ask for the `files` of a role.
+    The fields are the stored encoding. Readers ask for the entries of a `Role`.
     """
 
     version: int = VERSION

@@ -22,12 +22,10 @@ from orch.formats.run_data.listed_blocks import ListedBlocks
 from orch.model.errors import NotFound
 from orch.model.responses.job_blocks import ArrayRun
 from orch.model.run_data.stored import Generation, JobKey
-from orch.model.runs.calls import Outcome
 from orch.model.runs.item_records import INTERRUPTED, decode_head, files_of
 from orch.sdk.client.sync_client import Client
 from orch.sdk.function.results import OutcomeReader
 from orch.sdk.launch.downloads.checkout import decoded
-from orch.sdk.launch.retries import patiently
 from orch.sdk.launch.transfers import listed, shown
 
 _CODE: Final = b"local/code/"
@@ -105,21 +103,11 @@ class ItemOutputs:
         if self._unwritten:
             yield f"Warning: no item has written the output {listed(self._unwritten)}"
 
-    def _outcomes(self) -> Iterator[Outcome]:
-        seen = set()
-        has_more = True
-        while has_more:
-            for outcome in patiently(lambda: self._reader.read(0)):
-                if outcome.call not in seen:
-                    seen.add(outcome.call)
-                    yield outcome
-            has_more = self._reader.page.has_more
-
     def _finished(self) -> tuple[list[_Output], list[_Output]]:
         """The outputs and the other files of the items that have an outcome, by index."""
         outputs: list[_Output] = []
         by_blob: dict[str, list[int]] = {}
-        for outcome in self._outcomes():
+        for outcome in self._reader.outcomes():
             try:
                 index, blob = files_of(outcome)
             except ValueError:

@@ -79,13 +79,17 @@ class OutcomeReader:
 
     def finished(self) -> Iterator[Item]:
         """The items of an array that have finished, in that order. This method retries through an outage."""
+        return map(self.contents.item, self.outcomes())
+
+    def outcomes(self) -> Iterator[Outcome]:
+        """The outcomes so far, each once. This method retries through an outage."""
         seen = set()
         has_more = True
         while has_more:
             for outcome in patiently(lambda: self.read(0)):
                 if outcome.call not in seen:
                     seen.add(outcome.call)
-                    yield self.contents.item(outcome)
+                    yield outcome
             has_more = self.page.has_more
 
     def items(self) -> list[Item]:

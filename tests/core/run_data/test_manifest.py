@@ -1,5 +1,7 @@
 """The stored form of a manifest, its limits, and the merge of a gang's manifests."""
 
+from functools import partial
+
 import msgspec
 import pytest
 from blake3 import blake3
@@ -138,6 +140,10 @@ def test_ranks_conflict_unless_they_have_opened_a_restored_database(creator):
     assert conflicting(ranks) == list(paths[2:] if creator else paths)
 
 
+def files(manifest, role):
+    return [*manifest.written(role), *manifest.left_alone(role)]
+
+
 def paths_by_role(read):
     return {role: [entry.path for entry in read(role)] for role in (Role.CHECKPOINT, Role.OUTPUTS, Role.CHANGES)}
 
@@ -151,7 +157,7 @@ def test_each_file_of_a_generation_has_a_role():
         removed=(Entry(b"out/old"),),
         edited=(Entry(b"plot"),),
     )
-    assert paths_by_role(generation.files) == {
+    assert paths_by_role(partial(files, generation)) == {
         "checkpoint": [b"c/step", b"c/base"],
         "outputs": [b"out/score", b"out/readme"],
         "changes": [b"plot"],
@@ -159,11 +165,11 @@ def test_each_file_of_a_generation_has_a_role():
     assert paths_by_role(generation.written)[Role.OUTPUTS] == [b"out/score"]
     assert paths_by_role(generation.deleted) == {"checkpoint": [], "outputs": [b"out/old"], "changes": []}
     results = generation.without_checkpoint()
-    assert paths_by_role(results.files) == paths_by_role(generation.files) | {"checkpoint": []}
+    assert paths_by_role(partial(files, results)) == paths_by_role(partial(files, generation)) | {"checkpoint": []}
 
 
 def test_without_declared_outputs_all_new_and_changed_files_are_outputs():
     plain = Manifest(edited=(Entry(b"plot"),))
-    assert paths_by_role(plain.files) == {"checkpoint": [], "outputs": [b"plot"], "changes": []}
+    assert paths_by_role(partial(files, plain)) == {"checkpoint": [], "outputs": [b"plot"], "changes": []}
     publishing = Manifest(entries=(Entry(b"m"),), outputs=(b"m",), has_only_published=True, edited=plain.edited)
-    assert paths_by_role(publishing.files) == {"checkpoint": [], "outputs": [b"m", b"plot"], "changes": []}
+    assert paths_by_role(partial(files, publishing)) == {"checkpoint": [], "outputs": [b"m", b"plot"], "changes": []}
