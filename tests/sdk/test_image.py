@@ -48,11 +48,10 @@ def _make_image(address, archive):
         tar.add(library, filter=lambda one: None if Path(one.name).name in unused else one)
         for path in set(map(os.path.normpath, [*programs, *re.findall(r"(/\S+) \(0x", linked)])):
             tar.add(path)
-        for path in set(re.findall(r"=> (/\S+) \(0x", linked)):  # the image has no cache of the host's linker
-            alias = tarfile.TarInfo(f"usr/lib/{Path(path).name}")
+        for name, path in dict(re.findall(r"\t(\S+) => (/(?!lib/|usr/lib/)\S+) \(0x", linked)).items():
+            alias = tarfile.TarInfo(f"usr/lib/{name}")  # the image lacks the configuration of the host's linker
             alias.type, alias.linkname = tarfile.SYMTYPE, os.path.normpath(path)
-            if not path.startswith(("/lib/", "/usr/lib/")):
-                tar.addfile(alias)
+            tar.addfile(alias)
         link = tarfile.TarInfo("usr/local/sbin/python3")
         link.type, link.linkname = tarfile.SYMTYPE, str(python)
         tar.addfile(link)
@@ -140,6 +139,10 @@ def test_pins_in_an_image_are_honoured_or_named(running, tmp_path):
     (tmp_path / ".python-version").unlink()
     output, errors = run("-pip=deep<2", "s.py")
     assert output == "1.0\n", errors
+    write(tmp_path, {"limits.txt": "deep<2"})
+    of_pip = [f"-env=PIP_{setting}" for setting in ("NO_INDEX=1", "FIND_LINKS=wheels", "CONSTRAINT=limits.txt")]
+    done = cli(running, tmp_path, "run", *flags[:2], *of_pip, "-pip=deep", "s.py", stdin="")
+    assert done.stdout == "1.0\n", done.stderr
     host = Path("/etc/pip.conf")
     output, errors = run("-pip=deep<2", "--", "python3", "-c", f"import os; print(os.path.exists({HOST_PIP_CONFIG!r}))")
     assert output == f"{host.is_file() and bool(host.stat().st_mode & stat.S_IROTH)}\n", errors

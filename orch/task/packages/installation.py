@@ -180,6 +180,7 @@ def _with_conda(
         if others.what:
             arguments = [*constraint_arguments(resolution, target), *others.arguments]
             pip_install.run_pip(others, target, arguments, others.what)
+            compile_bytecode(target)
         if has_python:
             conda_prefix.link_data(prefix, target)
 

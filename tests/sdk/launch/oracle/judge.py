@@ -9,7 +9,9 @@ KEPT = ".orch-kept"
 ROUTINE = re.compile(
     r"(Queued|Running) as job |Uploading: |Downloading: |Downloaded "
     r"|\d+ of \d+ items done|\S+: +\d+%\|[# ]*\| \d+/\d+|$"
-    r"|(still )?installing |waiting for another task|Using (C?Python)|Creating virtual| [-+~] \w+"
+    r"|(still )?installing |waiting for another task|Using (C?Python)|Creating (virtual|script)| [-+~] \w+"
+    r"|asking pip whether|pip chooses other versions|Looking in |Collecting | +(Downloading|Using cached) "
+    r"|(Downloading|Using cached|Ignoring) tiny|Installing collected|Successfully installed"
     r"|(Resolved|Prepared|Installed|Audited|Checked|Bytecode compiled) (\d+|in) "
 )
 """Progress, which is neither a warning nor an explanation of a difference."""
