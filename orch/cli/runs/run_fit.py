@@ -76,6 +76,8 @@ def _device_need(device: Document, model: str) -> Need:
 
     def capacity(node: Document) -> int:
         groups = [group for group in _devices(node, kind) if wanted <= _words(_description(group))]
+        if device["Count"] > 1 and "mig" not in wanted:  # as in the scheduler, several GPUs are whole cards
+            groups = [group for group in groups if "mig" not in _words(group["Name"])]
         return sum(bool(one.get("Healthy")) for group in groups for one in group.get("Instances") or ())
 
     noun = "RDMA adapter" if kind == "rdma" else f"{model} GPU" if wanted else kind.upper()

@@ -80,21 +80,6 @@ def reserve_devices(
     )
 
 
-def mig_warning(given: TaskResources | None, task: Task, node: Node) -> str:
-    """For a task that asked for several GPUs, and got MIG instances because no host had enough whole cards."""
-    if task.orch is None or not task.orch.gpus or "mig" in task.orch.gpu_model.lower():
-        return ""
-    held = _ids_by_kind(given.devices if given else ()).get(("nvidia", "gpu"), [])
-    devices = (item for group in node.node_resources.devices for item in group.instances)
-    count = sum(item.id in held and "Parent" in (item.locality or {}) for item in devices)
-    if count < 2:
-        return ""
-    return (
-        f"The task's {count} GPUs are MIG instances, because no node had that many whole cards free. Instances have no "
-        "peer-to-peer access, and CUDA may show a process only the first. Ask for fewer GPUs or another model"
-    )
-
-
 def _from_cdi(
     options: Mapping[str, str], kind: tuple[str, str], ids: Sequence[str], own: DeviceReservation, *, sees_host: bool
 ) -> DeviceReservation:

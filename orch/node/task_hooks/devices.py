@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from typing import final
 
-from orch.core.lifecycle import events
 from orch.node.gpu.nccl import nccl_variables
-from orch.node.gpu.reserve import mig_warning, reserve_devices
+from orch.node.gpu.reserve import reserve_devices
 from orch.node.task_hooks.base import TaskHook
 
 
@@ -16,11 +15,6 @@ class DeviceHook(TaskHook):
 
     def prestart(self) -> None:
         """Reserve the devices; a task without any is denied the GPUs of the host. Raises: DriverError."""
-        if warning := mig_warning(self.context.resources, self.context.task, self.context.shared.node()):
-            self.context.note(events.hook_message(warning))
-        self._reserve()
-
-    def _reserve(self) -> None:
         context = self.context
         context.hook_env |= context.shared.task_env(context.task)
         alloc = context.alloc.alloc
@@ -36,4 +30,4 @@ class DeviceHook(TaskHook):
 
     def restore(self) -> None:
         """Templates may refer to the devices' variables."""
-        self._reserve()
+        self.prestart()

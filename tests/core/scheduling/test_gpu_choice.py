@@ -46,7 +46,12 @@ def test_hosts_with_lesser_gpus_are_the_last_resort():
     assert models(world.train("first", 1)) == ["L4"]
     assert models(world.train("many", 1, 4)) == ["MIG 1g"] * 4
     assert models(world.train("last", 1)) == ["0x164e"]
-    assert models(World([cards("L4", 1), MIG]).train("j", 2)) == ["MIG 1g"]
+
+
+def test_several_gpus_are_whole_cards_unless_the_model_names_mig():
+    assert World([cards("L4", 1), MIG]).train("j", 2) == []
+    assert World([MIG], [cards("H100", 2, healthy=False)]).train("j", 2) == []
+    assert models(World([cards("L4", 2), MIG]).train("j", 2, GPUModel="MIG")) == ["MIG 1g"]
 
 
 def test_device_blocks_take_any_gpu():
@@ -100,7 +105,7 @@ def test_cpu_and_memory_follow_the_share_of_each_host():
     world = World([H100, RYZEN], [cards(H100.name, 4)])
     assert sizes(world.gang("gang", 2, 2, HostShare=FOLLOWS)) == [(40_000, 200 * GIB), (80_000, 400 * GIB)]
     assert sizes(World([H100]).train("j", 0.5, HostShare=["memory"])) == [(500, 50 * GIB)]
-    assert sizes(World([cards("H100", 1), MIG]).train("j", 2, HostShare=["cpu"])) == [(40_000, GIB)]
+    assert sizes(World([cards("H100", 1), MIG]).train("j", 2, GPUModel="MIG", HostShare=["cpu"])) == [(40_000, GIB)]
 
 
 def test_an_update_in_place_keeps_the_share():
@@ -175,8 +180,6 @@ TWO, ONE = cards("H100", 2), cards("H100", 1)
         pytest.param([[TWO, MIG]], "H100", id="on the same host"),
         pytest.param([[MIG], [TWO], [ONE, MIG]], "H100", id="on another host"),
         pytest.param([[ONE, MIG], [MIG, TWO]], "H100", id="beside instances on another host"),
-        pytest.param([[ONE, MIG], [ONE]], "MIG 1g", id="instances are the only fit"),
-        pytest.param([[MIG], [cards("H100", 2, healthy=False)]], "MIG 1g", id="the whole cards are unhealthy"),
     ],
 )
 @pytest.mark.parametrize("job", [{}, {"Type": "batch"}, {"Affinities": [{**pinned(1), "Weight": 100}]}])
@@ -190,7 +193,7 @@ def test_several_whole_cards_are_preferred_to_mig_instances(hosts, expected, job
         ([[MIG], [TWO], [TWO]], ["H100", "H100"]),
         ([[MIG], [MIG], [TWO], [cards("L4", 2)]], ["H100", "L4"]),
         ([[MIG], [TWO], [cards("0x74a1", 2, "amd")], [cards("0x74a1", 2, "amd")]], ["0x74a1", "0x74a1"]),
-        ([[MIG], [MIG], [ONE]], ["MIG 1g", "MIG 1g"]),
+        ([[MIG], [MIG], [ONE]], []),
     ],
 )
 def test_a_gang_prefers_whole_cards_to_mig_instances(hosts, expected):

@@ -5,7 +5,6 @@ import pytest
 from orch.node.gpu.host_setup import host_setup
 from tests.support import gpu_node
 from tests.support.cases import cases
-from tests.support.cluster import until
 from tests.support.gpu_node import JOB
 from tests.support.marks import needs_isolation
 from tests.support.sysfs_files import write
@@ -62,19 +61,6 @@ async def test_an_isolated_task_finds_the_driver_and_the_topology_file(gpus, tmp
     monkeypatch.setattr(gpu_node, "JOB", text)
     await gpus.submit("inherits", "orch { gpus = 1 }")
     assert (await gpus.output("inherits"))[:2] == ["driver", "topology"]
-
-
-@pytest.mark.slow
-async def test_a_task_is_told_that_its_gpus_are_mig_instances(gpus):
-    gpus.nvml.set("mig.0", 7)
-    await gpus.cluster.nodes["n1"]._register()
-    await gpus.submit("sliced", "orch { gpus = 4 }")
-
-    def told():
-        allocs = gpus.cluster.server.state().allocs_by_job("default", "sliced")
-        return [event.display_message for one in allocs for state in one.task_states.values() for event in state.events]
-
-    await until(lambda: any("4 GPUs are MIG instances" in message for message in told()), timeout=20)
 
 
 @cases(

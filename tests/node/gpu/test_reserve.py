@@ -13,7 +13,7 @@ from orch.model.jobs.resources import AllocatedDevice, TaskResources
 from orch.model.nodes.device_limits import AMD, DeviceLimit
 from orch.model.nodes.node import Node
 from orch.node.gpu import reserve
-from orch.node.gpu.reserve import mig_warning, reserve_devices
+from orch.node.gpu.reserve import reserve_devices
 from orch.node.gpu.stats import SUMMARY, DeviceStats
 from tests.support.cases import cases
 from tests.support.sysfs_files import write
@@ -77,18 +77,6 @@ def test_the_drivers_directory_comes_after_the_tasks_own_libraries(given, tmp_pa
 )
 def test_the_imex_channel_of_a_gangs(given, arguments, channel):
     assert given(gang_namespace="team", **arguments).env.get("CHANNEL") == channel
-
-
-@cases(
-    "options, ids, warns",
-    two_instances=({"GPUs": 2}, ("mig-0", "mig-1"), True),
-    one_instance=({"GPUs": 2}, ("mig-0", "whole"), False),
-    requested_instances=({"GPUs": 2, "GPUModel": "A100-MIG-1g"}, ("mig-0", "mig-1"), False),
-    device_block=({}, ("mig-0", "mig-1"), False),
-)
-def test_the_warning_about_mig_for(options, ids, warns):
-    warning = mig_warning(held(*ids), Task.model_validate({"Orch": options}), NODE)
-    assert warning.startswith("The task's 2 GPUs are MIG instances") if warns else warning == ""
 
 
 def statistics(stats):

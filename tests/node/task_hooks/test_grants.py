@@ -26,14 +26,12 @@ def test_devices_are_reserved_also_after_an_adoption(runs, monkeypatch, group, i
 
     asked = []
     monkeypatch.setattr(devices, "reserve_devices", reserve)
-    monkeypatch.setattr(devices, "mig_warning", lambda *_: "MIG instances")
     runs.submit(None, group=group)
     task = runs.place(DeviceHook)[0]
     task.shared.task_env = lambda _: {}
     task.start().restart_agent(is_running=True)
     namespace = runs.namespace if is_gang else ""
     assert asked == [{"isolated": False, "gang_namespace": namespace, "has_host_network": has_host_network}] * 2
-    assert task.messages() == ["MIG instances"]
 
 
 def test_an_allocation_mounts_its_own_volume_unless_the_driver_supports_no_mounts(runs):

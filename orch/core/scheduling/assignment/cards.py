@@ -37,7 +37,13 @@ def grade_of(group: DeviceGroup) -> int:
 
 
 def is_acceptable(group: DeviceGroup, request: RequestedDevice) -> bool:
-    """Whether the group has the requested model, and can compute at all."""
+    """Whether the group has the requested model, and can compute at all.
+
+    Several MIG instances have no peer-to-peer access, and CUDA may show a process only the first.
+    """
+    needs_whole = isinstance(request, CardRequest) and request.count > 1 and "mig" not in _words(request.gpu_model)
+    if needs_whole and group.vendor == "nvidia" and grade_of(group) == PARTITION:
+        return False
     if isinstance(request, CardRequest) and group.vendor == "intel" and grade_of(group) == INTEGRATED:
         return False
     return not isinstance(request, ModelRequest) or has_model(group, request.gpu_model)
