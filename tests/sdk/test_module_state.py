@@ -95,12 +95,11 @@ def test_one_line_names_the_variables_that_differ_with_their_side(program):
     assert "sesame" not in program.stderr
 
 
-def test_secrets_and_unused_variables_are_not_uploaded_and_a_shared_generator_is_named(running, tmp_path):
+def test_secrets_and_unused_variables_are_not_uploaded(running, tmp_path):
     core = """
-        import os, random
+        import os
         UNUSED = "unused" + os.environ["RATE"]
         HEADERS = {"token": os.environ["TOKEN"]}
-        RANDOM = random.Random(0)
         def work(item): return HEADERS
     """
     main = """
@@ -114,7 +113,6 @@ def test_secrets_and_unused_variables_are_not_uploaded_and_a_shared_generator_is
     write(tmp_path, {"core.py": core, "main.py": main})
     done = run(running, tmp_path, "main.py")
     assert done.stdout == "False False\n"
-    assert "random generator (core.RANDOM)" in done.stderr
 
 
 def test_a_result_is_read_by_a_process_without_the_modules_of_its_classes(running, tmp_path):

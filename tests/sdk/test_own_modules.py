@@ -5,6 +5,7 @@ import shutil
 import pytest
 
 import orch
+from orch.model.errors import BadRequest
 from orch.sdk.launch.functions import bundle, modules
 from tests.sdk.programs import output, write
 
@@ -136,9 +137,10 @@ def test_reading_a_result_leaves_the_callers_classes_as_they_are(found):
     assert found["classes"] == [True, True, 10, 20, 240]
 
 
-def test_each_call_has_fresh_entropy_unless_a_module_sets_a_seed(found):
+def test_each_call_has_its_own_numbers_also_if_a_module_sets_a_seed(found):
     assert len({number for pair in found["draws"] for number in pair}) == 8
-    assert len(set(found["seeds"])) == 1
+    *remote, local = found["seeds"]
+    assert (remote[0], len(set(remote))) == (local, 3)
 
 
 def test_a_coroutine_is_awaited_and_errors_are_clear(found):
@@ -214,9 +216,9 @@ def test_a_package_outside_the_directory_travels_and_a_large_package_is_named(tm
     assert "table.csv" in caplog.text
 
 
-def test_a_generator_that_all_calls_would_share_is_named(caplog):
+def test_a_generator_that_all_calls_would_share_is_rejected():
     import numpy
 
     generator = numpy.random.default_rng()
-    bundle.pickle_calls(lambda: generator.random(), [((), {})] * 2)
-    assert "draw the same numbers" in caplog.text
+    with pytest.raises(BadRequest, match="draw the same numbers"):
+        bundle.pickle_calls(lambda: generator.random(), [((), {})] * 2)

@@ -36,6 +36,8 @@ COPIED_BYTES = 1 << 16
 """A longer message is not copied, because the task's memory may not hold another copy."""
 PRELOADED = ("numpy", "scipy", "pandas", "sklearn", "torch")
 """Libraries that are slow to import, work after a fork, and have no random state but what `reseed` renews."""
+GOLDEN_RATIO = 0x9E3779B97F4A7C15
+"""An odd multiplier, which keeps the derived seeds of neighbouring seeds apart."""
 DECORATOR = "orch.sdk.function.functions"
 """Preloaded too: a module with an `@orch.function` imports it, where orch is installed."""
 LIBRARY_VARIABLES = ("KMP_", "TORCHINDUCTOR_")
@@ -51,6 +53,21 @@ def reseed() -> None:
         numpy_random.seed()
     if (torch := sys.modules.get("torch")) is not None:
         torch.manual_seed(int.from_bytes(os.urandom(8), "little"))
+
+
+def diverge(number: int) -> None:
+    """A seed that a module or the set-up has set would give each process the same numbers.
+
+    So a process derives its state from that seed and its first call. Call 0 keeps the state, as it has that locally.
+    """
+    if not number:
+        return
+    if (random := sys.modules.get("random")) is not None and hasattr(random, "getrandbits"):
+        random.seed(random.getrandbits(64) << 64 | number)
+    if (numpy_random := sys.modules.get("numpy.random")) is not None:
+        numpy_random.seed([*numpy_random.randint(1 << 31, size=4), number])
+    if (torch := sys.modules.get("torch")) is not None:
+        torch.manual_seed((torch.initial_seed() + number * GOLDEN_RATIO) % (1 << 64))
 
 
 def describe(error: BaseException) -> bytes:
@@ -114,8 +131,12 @@ def serve(connection: socket.socket, reports_imports: bool) -> None:
     except BaseException as error:
         return send(UNUSABLE, describe(error))
     send(READY)
+    is_first = True
     while os.getpid() == pid and (request := connection.recv(HEADER.size, socket.MSG_WAITALL)):
-        outcome = attempt(program, HEADER.unpack(request)[1])
+        number = HEADER.unpack(request)[1]
+        diverge(number * is_first)
+        is_first = False
+        outcome = attempt(program, number)
         if before is not None and environment() == before:  # else the call may configure a library before its import
             send(IMPORTED, preloadable())
         before = None

@@ -9,12 +9,10 @@ import dis
 import functools
 import importlib.util
 import io
-import itertools
 import json
 import linecache
 import logging
 import marshal
-import random
 import sys
 import types
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -27,7 +25,7 @@ import cloudpickle
 
 from orch.common.imported_files import is_installed, load_of
 from orch.model.errors import BadRequest
-from orch.sdk.launch.functions import modules
+from orch.sdk.launch.functions import generators, modules
 from orch.sdk.launch.functions.arguments import Arguments, Call
 from orch.sdk.launch.functions.bindings import Binding
 from orch.sdk.launch.functions.module_state import ModuleState, TaskEnvironment
@@ -42,7 +40,6 @@ log: Final = logging.getLogger("orch.sdk")
 _ORCH: Final = sys.modules["orch"]
 """The package's public names lead to this module, so an import would be a cycle."""
 
-GENERATORS: Final = (("numpy.random", "Generator"), ("numpy.random", "RandomState"), ("torch", "Generator"))
 STANDIN_SOURCE: Final = f"import sys, {PACKAGE}.calls.standin\nsys.modules[__name__] = {PACKAGE}.calls.standin\n"
 
 
@@ -89,6 +86,8 @@ class _Uses:
     """The names of functions and classes, and the names in pickled code."""
     files: set[str] = field(default_factory=set)
     generators: set[str] = field(default_factory=set)
+    generator_kinds: dict[type, bool] = field(default_factory=dict)
+    """Whether each type that has been pickled is a random generator."""
     bindings: list[Binding] = field(default_factory=list)
     private: list[bytes] = field(default_factory=list)
     public_names: dict[int, str] = field(default_factory=_public_names)
@@ -135,6 +134,7 @@ class _Pickler(picklers.Pickler):
     def __init__(self, file: io.BytesIO, uses: _Uses, *, defines: bool) -> None:
         super().__init__(file)
         self._uses, self._defines = uses, defines
+        self.generators: set[str] = set()
 
     def reducer_override(self, value: Any) -> Any:
         if isinstance(value, types.CodeType):
@@ -166,8 +166,15 @@ class _Pickler(picklers.Pickler):
     def _note(self, value: Any) -> None:
         if callable(value) and isinstance(module := getattr(value, "__module__", None), str):
             self._uses.modules.add(module)
-        elif self._defines and type(value) in (random.Random, *itertools.starmap(by_name, GENERATORS)):
-            self._uses.generators.add(type(value).__name__)
+        elif self._is_generator(value):
+            self.generators.add(type(value).__name__)
+            if self._defines:
+                self._uses.generators.add(type(value).__name__)
+
+    def _is_generator(self, value: object) -> bool:
+        if type(value) not in self._uses.generator_kinds:
+            self._uses.generator_kinds[type(value)] = generators.is_generator(value)
+        return self._uses.generator_kinds[type(value)]
 
     def _function(self, function: types.FunctionType, reduced: tuple[Any, ...]) -> tuple[Any, ...]:
         """A function by value has its module's real globals where the task has that module; else a copy."""
@@ -253,22 +260,29 @@ def _pickled_calls(calls: Sequence[Call], uses: _Uses) -> dict[str, bytes]:
 
 
 def _module_state(own: modules.OwnModules, uses: _Uses, environment: TaskEnvironment) -> bytes:
-    """The file `variables` of the input. Also notes the generators that own modules create at import."""
+    """The file `variables` of the input. Also notes the generators in the globals that the function uses."""
+
+    with_generators: set[int] = set()
 
     def pickled(value: object, limit: int) -> bytes:
         buffer = picklers.LimitedBuffer(limit)
+        pickler = _Pickler(buffer, uses, defines=False)
         try:
-            _Pickler(buffer, uses, defines=False).dump(value)
+            pickler.dump(value)
         except Exception as error:  # any class may raise anything while it is pickled
             raise BadRequest(f"cannot be sent ({error})") from error
+        finally:
+            if pickler.generators:
+                with_generators.add(id(value))
         return buffer.getvalue()
 
-    loaded = own.loaded()
-    kinds = (random.Random, *itertools.starmap(by_name, GENERATORS))
-    for name, module in loaded.items():
-        uses.generators.update(f"{name}.{key}" for key, value in vars(module).copy().items() if type(value) in kinds)
-    state = ModuleState(loaded, environment, pickled)
+    state = ModuleState(own.loaded(), environment, pickled)
     data = picklers.dumps(state.for_task(uses.names))
+    uses.generators.update(
+        name
+        for name, value, code in state.proposed
+        if id(value) in with_generators and not generators.is_unseeded(code)
+    )
     uses.bindings += state.bindings
     uses.private += state.private
     return data
@@ -310,12 +324,10 @@ def pickle_calls(
     uses = _Uses()
     arguments = _pickled_calls(calls, uses)
     bundle = _bundle(function, setup, arguments, working_dir, environment, uses, first)
-    if uses.generators and len(calls) > 1:
-        log.warning(
-            "the function uses a random generator (%s) that was created outside it, so its calls draw the same "
-            "numbers; create the generator inside the function, or pass a seed to each call",
-            ", ".join(sorted(uses.generators)),
-        )
+    if len(calls) > 1:
+        generators.check_arguments(calls)
+        is_chosen = environment is not None and isinstance(environment.sides, str)
+        generators.reject_shared(() if is_chosen else uses.generators)
     return bundle
 
 

@@ -107,6 +107,8 @@ class ModuleState:
         self._graph = graph_of(modules)
         self._environment = environment
         self._pickled = pickled
+        self.proposed: list[tuple[str, object, Sequence[ast.AST]]] = []
+        """The name, the value and the code of each variable whose side the user has not chosen."""
         self.bindings: list[Binding] = []
         """The caller's objects behind the variables that `for_task` has sent."""
         self.private: list[bytes] = []
@@ -147,6 +149,7 @@ class ModuleState:
                 if side:
                     variables.append(self._chosen(slot, value))
                     continue
+                self.proposed.append((slot.name, value, slot.code))
                 try:
                     variables.append(self._proposed(slot, value))
                 except BadRequest as error:

@@ -2,6 +2,8 @@
 
 import json
 import sys
+from contextlib import nullcontext
+from random import Random
 
 import pytest
 
@@ -88,9 +90,28 @@ def test_a_traceback_can_show_the_source_of_a_function_that_travels_by_value(loa
     assert json.loads(bundle.entries[f"{DATA}/sources"]) == {str(tmp_path / "conf.py"): [source]}
 
 
-def test_a_generator_that_a_module_creates_at_its_import_is_named(load, caplog):
-    work = load({"conf": "import random\nRNG = random.Random(1)\ndef work(): return RNG.random()"})["conf"].work
-    pickle_calls(abs, [((1,), {})] * 2)
-    assert caplog.text == ""
-    pickle_calls(work, [((), {})] * 2)
-    assert "a random generator (conf.RNG)" in caplog.text
+@pytest.mark.parametrize(
+    ("source", "is_shared"),
+    [
+        ("X = random.Random(1)", True),
+        ("X = random.Random()\nX.seed(1)", True),
+        ("X = numpy.random.default_rng(1)", True),
+        ("X = [numpy.random.RandomState(1)]", True),
+        ("class Own(random.Random): pass\nX = Own(1)", True),
+        ("X = numpy.random.default_rng()", False),
+        ("X = random.random", False),
+        ("X = 1\nUNUSED = random.Random(1)", False),
+    ],
+)
+def test_a_map_is_rejected_if_each_import_creates_the_same_generator(load, source, is_shared):
+    work = load({"conf": f"import random, numpy\n{source}\ndef work(): return X"})["conf"].work
+    pickle_calls(work, [((), {})])
+    pickle_calls(work, [((), {})] * 2, environment=TaskEnvironment(sides={"conf.X": "node"}))
+    with pytest.raises(BadRequest, match=r"outside it \(conf.X\)") if is_shared else nullcontext():
+        pickle_calls(work, [((), {})] * 2)
+
+
+def test_calls_may_have_generators_of_their_own_but_not_the_same_one():
+    pickle_calls(repr, [((Random(seed),), {}) for seed in range(2)])
+    with pytest.raises(BadRequest, match="the same random generator"):
+        pickle_calls(repr, [((), {"generator": Random(1)})] * 2)
