@@ -66,6 +66,7 @@ class ItemOutputs:
         self.not_stored: list[str] = []
         """The other files for which the store had no room."""
         self._indexes: set[int] = set()
+        self._has_failures = False
         outputs, changes = self._finished()
         interrupted = self._interrupted(generations) if len(self._indexes) < array["Items"] else []
         self._interrupted_items = sorted({output.item for output in interrupted})
@@ -73,6 +74,9 @@ class ItemOutputs:
         paths = {output.entry.path for output in outputs}
         present = set(map(decoded, paths | ancestors(paths)))
         self._unwritten = [name for name in self.declared if name not in present]
+        has_succeeded = len(self._indexes) == array["Items"] and not self._has_failures
+        self.missing = self._unwritten if has_succeeded else []
+        """The declared outputs that no item has written, although all items have succeeded."""
         self._has_directories = item_directories or bool(array.get("ItemDirectories"))
         entries = self._renamed(outputs)
         self.tree = _checked_tree(entries)
@@ -100,7 +104,7 @@ class ItemOutputs:
                 f"Several items wrote {listed(sorted({self.written_as[name] for name in renamed}))}, so each file has "
                 f"its item's index in the name, as in {shown(renamed[0])}; -item-directories keeps the names"
             )
-        if self._unwritten:
+        if self._unwritten and not self.missing:
             yield f"Warning: no item has written the output {listed(self._unwritten)}"
 
     def _finished(self) -> tuple[list[_Output], list[_Output]]:
@@ -113,6 +117,7 @@ class ItemOutputs:
             except ValueError:
                 raise self._reader.contents.damaged() from None
             self._indexes.add(index)
+            self._has_failures |= outcome.is_error
             if blob:
                 by_blob.setdefault(blob, []).append(index)
             elif outcome.item_index is not None:
