@@ -59,7 +59,7 @@ def test_only_the_part_that_was_read_tells_a_script_and_the_offset_stays(tmp_pat
         assert (input_origin.is_script(file.fileno()), file.tell()) == (expected, len(consumed))
 
 
-def test_a_pipe_is_of_a_pipeline_only_if_the_parent_has_no_end_of_it(tmp_path, monkeypatch):
+def test_an_input_is_inherited_only_if_it_is_the_parents_input(tmp_path, monkeypatch):
     """The child `cat` stands for the parent."""
     (tmp_path / "file").touch()
     reader, writer = os.pipe()
@@ -72,7 +72,6 @@ def test_a_pipe_is_of_a_pipeline_only_if_the_parent_has_no_end_of_it(tmp_path, m
         monkeypatch.setattr(os, "getppid", lambda: parent.pid)
         descriptors = [stream.fileno() for stream in (parent.stdin, parent.stdout, other_pipe, file)]
         assert list(map(input_origin.is_input_of_parent, descriptors)) == [True, False, False, False]
-        assert list(map(input_origin.is_from_pipeline, descriptors)) == [False, False, True, False]
 
 
 @cases(
@@ -97,4 +96,4 @@ def test_an_input_has_no_known_origin_where_the_parent_cannot_be_inspected(monke
     monkeypatch.setattr(os, "getppid", lambda: 0)
     reader, writer = os.pipe()
     with os.fdopen(reader), os.fdopen(writer, "w"):
-        assert not (input_origin.is_input_of_parent(reader) or input_origin.is_from_pipeline(reader))
+        assert not input_origin.is_input_of_parent(reader)

@@ -13,7 +13,7 @@ from orch.model.errors import NotFound, Unavailable
 from orch.sdk.jobs.handle import JobHandle
 from orch.sdk.launch import retries
 from orch.sdk.script import piped_input
-from orch.sdk.script.piped_input import AS_PIPE, FAILS_ON_READ, INHERITED, NOT_PASSED, REST_SENT, PipedInput
+from orch.sdk.script.piped_input import AS_PIPE, FAILS_ON_READ, INHERITED, REST_SENT, PipedInput
 from orch.task.processes.standard_input import DROPPED, FILE, RECEIPT, SEGMENT, STREAMED, unread_bytes
 from tests.sdk.scripted_client import ScriptedClient
 from tests.support.cases import cases
@@ -47,9 +47,8 @@ class Caller:
         self.descriptor = descriptor
         self._patch.setattr(sys, "stdin", self._stack.enter_context(os.fdopen(descriptor)))
 
-    def take(self, *, reads_all=False, is_attached=True, is_inherited=False, is_pipeline=False):
+    def take(self, *, reads_all=False, is_attached=True, is_inherited=False):
         self._patch.setattr(piped_input, "is_input_of_parent", lambda _: is_inherited)
-        self._patch.setattr(piped_input, "is_from_pipeline", lambda _: is_pipeline)
         return PipedInput(reads_all=reads_all, is_attached=is_attached, into=self._stack)
 
 
@@ -115,8 +114,7 @@ def test_a_file_keeps_its_offset(caller, content, offset, settings, files, warni
     inherited_and_detached=(ROWS, True, {"is_inherited": True, "is_attached": False}, {FILE: ROWS}, INHERITED),
     an_open_pipe_is_streamed=(ROWS, False, {}, {STREAMED: b""}, ""),
     detached_with_data=(ROWS, False, {"is_attached": False}, {DROPPED: b""}, FAILS_ON_READ),
-    detached_in_a_pipeline=(b"", False, {"is_attached": False, "is_pipeline": True}, {DROPPED: b""}, FAILS_ON_READ),
-    detached_with_an_idle_pipe=(b"", False, {"is_attached": False}, {}, NOT_PASSED),
+    detached_with_an_idle_pipe=(b"", False, {"is_attached": False}, {DROPPED: b""}, FAILS_ON_READ),
 )
 def test_a_pipe_keeps_its_content(caller, content, has_ended, settings, files, warning):
     caller.pipe(content, has_ended=has_ended)
@@ -209,3 +207,9 @@ def test_a_sender_that_waits_for_data_is_idle(caller):
         sending = thread.submit(piped.send, JobHandle(ScriptedClient({}), "run"), Event(), pytest.fail)
         wait_until(lambda: piped.idle_since, timeout=10)
     assert (sending.result(), piped.idle_since) == (None, None)
+
+
+@pytest.mark.parametrize(("content", "has_ended"), [(ROWS, True), (ROWS, False), (b"", False), (b"", True)])
+def test_an_array_drops_each_pipe_that_may_have_data(caller, content, has_ended):
+    caller.pipe(content, has_ended=has_ended)
+    assert piped_input.dropped_input() == ({} if has_ended and not content else {DROPPED: b""})

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import re
-import stat
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -21,18 +20,6 @@ _TTOU_MASK: Final = 1 << 21
 def is_input_of_parent(descriptor: int) -> bool:
     """False where the system does not tell."""
     return _is_open_as(descriptor, Path(f"/proc/{os.getppid()}/fd/0"))
-
-
-def is_from_pipeline(descriptor: int) -> bool:
-    """Whether another command writes to this pipe, as after a shell's `|`. False where the system does not tell.
-
-    A parent that has an end of the pipe has inherited the pipe, or has made it for a child that may need no input.
-    """
-    with suppress(OSError):
-        of_parent = list(Path(f"/proc/{os.getppid()}/fd").iterdir())
-        is_pipe = stat.S_ISFIFO(os.fstat(descriptor).st_mode)
-        return is_pipe and not any(_is_open_as(descriptor, path) for path in of_parent)
-    return False
 
 
 def is_script(descriptor: int) -> bool:

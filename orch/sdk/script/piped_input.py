@@ -30,7 +30,7 @@ from orch.sdk.client import api
 from orch.sdk.jobs.handle import JobHandle
 from orch.sdk.launch.retries import NO_DEADLINE, patiently
 from orch.sdk.launch.uploads.upload import Files
-from orch.sdk.script.input_origin import is_from_pipeline, is_input_of_parent, is_script
+from orch.sdk.script.input_origin import is_input_of_parent, is_script
 from orch.task.processes.standard_input import (
     DROPPED,
     FILE,
@@ -47,7 +47,6 @@ SEGMENT_BYTES: Final = 4 << 20
 GATHER_SECONDS: Final = 0.25
 """A segment collects what arrives in this time, since each segment is a write to the servers."""
 SEGMENTS_AHEAD: Final = 2 * RECEIPT_EVERY
-NOT_PASSED: Final = "Warning: the run does not get the piped input. Add -stdin to send it, or </dev/null if it has none"
 FAILS_ON_READ: Final = (
     "Warning: the run does not get the standard input, and fails if its program reads any. Add -stdin to send the "
     "input, or </dev/null if the program needs none"
@@ -156,10 +155,8 @@ class PipedInput:
             self.warning = INHERITED if whole and self._is_inherited else ""
         elif is_attached and (self._can_peek or _is_typed_command()):
             self.files = {STREAMED: b""}
-        elif sys.platform != "win32" and (self._is_readable(0) or is_from_pipeline(self._descriptor)):
+        else:
             self._drop()
-        else:  # an idle pipe, as a CI runner leaves behind
-            self.warning = NOT_PASSED
 
     def _ended_content(self) -> bytes | None:
         """All of an input whose writers have finished; None if more may come, or if that is unknown."""
@@ -245,6 +242,19 @@ class PipedInput:
             if len(data) == SEGMENT_BYTES or left <= 0 or not self._is_readable(left):
                 break
         return bytes(data)
+
+
+def dropped_input() -> Files:
+    """For an array, whose items cannot share one input: the file that makes a read fail, if there may be input."""
+    with suppress(AttributeError, OSError, ValueError):  # closed
+        descriptor = sys.stdin.fileno()
+        status = os.fstat(descriptor)
+        if stat.S_ISFIFO(status.st_mode) or stat.S_ISSOCK(status.st_mode):
+            is_empty = sys.platform != "win32" and is_ready(descriptor, 0) and not unread_bytes(descriptor)
+            return {} if is_empty else {DROPPED: b""}
+        if stat.S_ISREG(status.st_mode) and os.lseek(descriptor, 0, os.SEEK_CUR) < status.st_size:
+            return {DROPPED: b""}
+    return {}
 
 
 def _is_typed_command() -> bool:

@@ -68,8 +68,7 @@ def run_all(command: Sequence[str], environments: Sequence[Mapping[str, str]], c
     except OSError as error:
         _end(children, None)
         return cannot_start(command, error)
-    code = _wait(children, signals, stops, check)
-    finish_input()
+    code = finish_input(_wait(children, signals, stops, check))
     for copier in copiers:
         copier.join(DRAIN_SECONDS)  # a process that was left behind may hold the pipe
     return code

@@ -26,9 +26,7 @@ def leave_process_one() -> None:
     if sys.platform == "linux":
         before = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
         if child := os.fork():
-            code = _wait_for(child)
-            finish_input()
-            _exit_like(code)
+            _exit_like(finish_input(_wait_for(child)))
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
     if stdin is not None:
         os.dup2(stdin, 0)

@@ -23,6 +23,8 @@ STREAMED = "stdin-streamed"
 """Below `local`: an empty file, if the input arrives in segments."""
 DROPPED = "stdin-dropped"
 """Below `local`: an empty file, if there is input that the run was not sent. A read then ends the program."""
+FAILED = "stdin-failed"
+"""Below `local`: an empty file, once the program has read input that it cannot get."""
 SEGMENT = "private-stdin-"
 """With a number, the blob of a segment. An empty segment is the end of the input."""
 RECEIPT = "stdin-read-"
@@ -62,6 +64,8 @@ def open_input() -> int | None:
         return None
     from socket import socketpair
 
+    with suppress(FileNotFoundError):  # of an earlier attempt
+        os.unlink(f"{local}/{FAILED}")
     reader, writer = os.pipe()
     to_feeder, to_parent = socketpair()
     parent = os.getpid()
@@ -73,26 +77,44 @@ def open_input() -> int | None:
     try:
         with to_parent:  # `to_feeder` stays open here, so an exec of the parent does not look like an exit
             is_wanted = (_offer_placeholder if is_dropped else _offer_first_byte)(reader, writer, to_parent)
+            if is_wanted and is_dropped:
+                _fail(local, "the input was not sent to the run; submit the run with -stdin, or with </dev/null")
         if is_wanted and is_dropped:
-            raise EOFError("the input was not sent to the run; submit the run with -stdin, or with </dev/null")
-        if is_wanted:
+            _end(parent)
+        elif is_wanted:
             _feed(writer)
-    except BaseException as error:  # the pipe stays open, or the program would take a part for the whole input
-        print(f"cannot read the run's standard input: {error}", file=sys.stderr, flush=True)
-        os.kill(parent, signal.SIGTERM)
-        while os.getppid() == parent:
-            time.sleep(MAX_POLL_SECONDS)
+    except BaseException as error:
+        _fail(local, error)
+        _end(parent)
     finally:
         os._exit(0)
 
 
-def finish_input() -> None:
-    """Call after the program's exit. A program may read the first byte and exit between two polls of its feeder."""
+def _fail(local: str, reason: object) -> None:
+    print(f"cannot read the run's standard input: {reason}", file=sys.stderr, flush=True)
+    with suppress(OSError):
+        os.close(os.open(f"{local}/{FAILED}", os.O_WRONLY | os.O_CREAT, 0o600))
+
+
+def _end(parent: int) -> None:
+    """The pipe stays open meanwhile, or the program would take a part for the whole input."""
+    os.kill(parent, signal.SIGTERM)
+    while os.getppid() == parent:
+        time.sleep(MAX_POLL_SECONDS)
+
+
+def finish_input(code: int) -> int:
+    """Call after the program's exit. Returns its exit code, but no success if it has read input that it could not get.
+
+    A program may read the first byte and exit between two polls of its feeder, or take the stop for a normal end.
+    """
+    has_feeders = bool(_feeders)
     while _feeders:
         with _feeders.pop() as feeder, suppress(OSError):
             feeder.settimeout(LAST_RECEIPT_SECONDS)
             feeder.send(b".")
             feeder.recv(1)
+    return code or int(has_feeders and os.path.exists(f"{os.environ['NOMAD_TASK_DIR']}/{FAILED}"))
 
 
 def _offer_first_byte(reader: int, writer: int, parent: socket) -> bool:

@@ -56,6 +56,12 @@ def test_input_that_was_not_sent_ends_only_a_program_that_reads(local):
         assert task.wait(30) == -signal.SIGTERM
 
 
+@pytest.mark.parametrize("script", ["head -c 1", "trap 'exit 0' TERM; read line"])
+def test_a_program_that_has_read_dropped_input_does_not_succeed(local, script):
+    with start(local, DROPPED, script) as task:
+        assert task.wait(30) != 0
+
+
 @pytest.mark.parametrize(("quiet", "seconds"), [(0, 0.02), (10, 1), (3600, 2)])
 def test_polls_become_rarer_within_limits(monkeypatch, quiet, seconds):
     with monkeypatch.context() as patch:
