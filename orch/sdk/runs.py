@@ -19,10 +19,13 @@ from orch.sdk.jobs.handle import JobHandle, register
 from orch.sdk.jobs.pinned_inputs import submission_lines
 from orch.sdk.launch.retries import patiently
 from orch.sdk.launch.settings import arrays
+from orch.sdk.launch.settings.idle_gpus import check_launcher
 from orch.sdk.launch.settings.run_options import PreparedRun, RunOptions
 from orch.sdk.launch.settings.run_root import rooted
+from orch.sdk.launch.slurm.batch_script import with_directives
 from orch.sdk.launch.uploads import upload
 from orch.task.plan import Plan
+from orch.task.slurm.job import SlurmPlan
 
 
 def start(
@@ -107,22 +110,28 @@ def run_script(script: str | Path, *args: str, **settings: Unpack[ProgramSetting
 
     With `array` or `each`, the script runs once for each item, and the handle's `items()` has the finished items.
     """
-    return start_script(settings, {}, script, *args)
+    settings, slurm = with_directives(settings, [str(Path(script).resolve())])
+    return start_script(settings, {}, script, *args, slurm=slurm)
 
 
 def start_script(
-    settings: ProgramSettings, files: upload.Files, script: str | Path, *args: str, whole_output: bool = False
+    settings: ProgramSettings,
+    files: upload.Files,
+    script: str | Path,
+    *args: str,
+    whole_output: bool = False,
+    slurm: SlurmPlan | None = None,
 ) -> JobHandle:
     """`run_script`, with further files in the upload. `whole_output`: a reader needs every byte of the logs."""
     path = Path(script).resolve()
-    options, plan, run_files, needed = _program(settings, [str(path), *args])
+    options, plan, run_files, needed = _program(settings, [str(path), *args], slurm)
     options.whole_output = whole_output
     plan["script"] = script_words(options.root, script, args)
     return start(options, path.stem, plan, {**files, **run_files}, (path, *needed))
 
 
 def _program(
-    settings: ProgramSettings, words: Sequence[str]
+    settings: ProgramSettings, words: Sequence[str], slurm: SlurmPlan | None
 ) -> tuple[RunOptions, Plan, dict[str, bytes], tuple[Path, ...]]:
     """The options, the start of the plan, further files, and the directory in which the program starts, if needed."""
     settings, directory, is_whole = rooted(settings)
@@ -130,9 +139,10 @@ def _program(
     options = RunOptions.in_current_directory(run.settings)
     options.is_whole = is_whole
     options.kind = run.kind
+    plan: Plan = {**run.plan, "slurm": slurm} if slurm else run.plan
     if not directory:
-        return options, run.plan, run.files, ()
-    return options, {**run.plan, "directory": directory}, run.files, (options.root / directory,)
+        return options, plan, run.files, ()
+    return options, {**plan, "directory": directory}, run.files, (options.root / directory,)
 
 
 def script_words(root: Path, script: str | Path, args: Sequence[str]) -> list[str]:
@@ -149,14 +159,25 @@ def script_words(root: Path, script: str | Path, args: Sequence[str]) -> list[st
 
 
 def run_command(program: str, *args: str, **settings: Unpack[ProgramSettings]) -> JobHandle:
-    """As `run_script`, for any program of the run's environment, such as `torchrun`. It runs once on each node."""
-    return start_command(settings, {}, program, *args)
+    """As `run_script`, for any program of the run's environment, such as `torchrun`. It runs once on each node.
+
+    The `#SBATCH` lines of a Slurm script are defaults for the settings, and such a script runs only on the first node.
+    """
+    settings, slurm = with_directives(settings, [program, *args])
+    return start_command(settings, {}, program, *args, slurm=slurm)
 
 
 def start_command(
-    settings: ProgramSettings, files: upload.Files, program: str, *args: str, whole_output: bool = False
+    settings: ProgramSettings,
+    files: upload.Files,
+    program: str,
+    *args: str,
+    whole_output: bool = False,
+    slurm: SlurmPlan | None = None,
 ) -> JobHandle:
     """`run_command`, with further files in the upload. `whole_output`: a reader needs every byte of the logs."""
-    options, plan, run_files, needed = _program(settings, [program, *args])
+    options, plan, run_files, needed = _program(settings, [program, *args], slurm)
+    if not slurm and not options.gang_size and (gpus := settings.get("gpus") or 0) > 1:
+        check_launcher([program, *args], options.root / plan.get("directory", ""), gpus, options.variables.names)
     options.whole_output = whole_output
     return start(options, Path(program).stem, {**plan, "command": [program, *args]}, {**files, **run_files}, needed)

@@ -15,6 +15,7 @@ Likewise, a run whose packages are in the node's cache imports nothing that only
 - `processes/`  scripts, commands and the members of a gang
 - `calls/`      functions, maps and kept workers
 - `items/`      arrays
+- `slurm/`      what a Slurm script expects of its job
 
 `user_text.py` is here because tasks read requirements files. All of orch decodes users' files with it.
 """

@@ -46,12 +46,7 @@ def start(plan: Plan, local: str, *, is_run: bool = False) -> int:
         paths = [os.environ.get("PYTHONPATH"), f"{local}/{plan['saving']}"]
         os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, paths))
     is_gang = bool(plan.get("nodes") or plan.get("ray"))
-    if "command" in plan and not is_gang:
-        from .processes.local_workers import count_workers
-
-        environment.limit_threads(count_workers(plan["command"]))
-    else:
-        environment.limit_threads(max(environment.gpus(), 1) if is_gang and not plan.get("ray") else 1)
+    environment.limit_threads(_processes(plan, is_gang=is_gang))
     if "directory" in plan:
         os.chdir(f"{local}/code/{plan['directory']}")
     if "command" in plan:
@@ -69,6 +64,10 @@ def start(plan: Plan, local: str, *, is_run: bool = False) -> int:
         from .calls.start import run_calls
 
         return run_calls(plan, local)
+    if "slurm" in plan:
+        from .slurm.batch import batch_command
+
+        command = batch_command(plan["slurm"], command, local)
     if "array" in plan:
         from pathlib import Path
 
@@ -80,7 +79,7 @@ def start(plan: Plan, local: str, *, is_run: bool = False) -> int:
         from .processes.private_ray import run_with_ray
 
         return run_with_ray(python, command)
-    if is_gang:
+    if is_gang and "slurm" not in plan:
         from .processes.member import run_member
 
         return run_member(python, command, is_launcher="command" in plan)
@@ -93,6 +92,17 @@ def start(plan: Plan, local: str, *, is_run: bool = False) -> int:
         from .processes.children import cannot_start
 
         return cannot_start(command, error)
+
+
+def _processes(plan: Plan, *, is_gang: bool) -> int:
+    """How many processes share the task's CPUs."""
+    if "slurm" in plan:
+        return plan["slurm"]["tasks"][0]
+    if "command" in plan and not is_gang:
+        from .processes.local_workers import count_workers
+
+        return count_workers(plan["command"])
+    return max(environment.gpus(), 1) if is_gang and not plan.get("ray") else 1
 
 
 def _prepared_interpreter(plan: Plan, local: str, *, is_run: bool) -> str:

@@ -7,6 +7,7 @@ from typing import TypedDict
 
 from .items.item_plan import ArrayPlan
 from .packages.pins import Pins
+from .slurm.job import SlurmPlan
 
 
 class Plan(TypedDict, total=False):
@@ -18,6 +19,8 @@ class Plan(TypedDict, total=False):
     """The subdirectory of the upload in which the script or the command starts."""
     array: ArrayPlan
     """The script or the command runs once for each item."""
+    slurm: SlurmPlan
+    """The script or the command is a batch script of Slurm."""
     saving: str
     """The directory with a module `orch` that can only declare a save."""
     calls: int

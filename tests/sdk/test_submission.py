@@ -97,10 +97,11 @@ def test_a_map_stores_no_files(space, settings):
         function(space, **settings).map(range(2))
 
 
-@pytest.mark.parametrize(("calls", "warns"), [(1, False), (2, True)])
-def test_calls_that_would_draw_the_same_numbers_get_a_warning(space, caplog, calls, warns):
-    function(space, "lambda value: rng.random()").map(range(calls))
-    assert ("draw the same numbers" in caplog.text) == warns
+def test_calls_that_would_draw_the_same_numbers_are_rejected_unless_globals_chooses(space):
+    function(space, "lambda value: rng.random()").map(range(1))
+    function(space, "lambda value: rng.random()", globals="caller").map(range(2))
+    with pytest.raises(BadRequest, match="draw the same numbers"):
+        function(space, "lambda value: rng.random()").map(range(2))
 
 
 @pytest.mark.parametrize("settings", [{}, {"keep_warm": 60}])
@@ -211,15 +212,14 @@ def test_a_function_without_a_working_directory_has_no_commit(space, tmp_path, m
 
 
 @pytest.mark.parametrize("start", [runs.start_script, runs.start_command])
-def test_an_array_uploads_its_lines_and_the_callers_files_and_its_program_is_checked(
-    tmp_path, monkeypatch, caplog, start
-):
-    write(tmp_path, {"main.py": "SLURM_ARRAY_TASK_ID", "list": "a\nb\n"})
+def test_an_array_uploads_its_lines_and_the_callers_files_and_its_program_is_checked(tmp_path, monkeypatch, start):
+    write(tmp_path, {"main.py": "", "list": "a\nb\n"})
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(runs, "start", lambda options, name, plan, files, needed: files)
     files = start({"each": "list"}, {"stdin": b"rows"}, "main.py")
     assert (files[LINES], files["stdin"]) == (b"ab", b"rows")
-    assert "does not set SLURM_ARRAY_TASK_ID" in caplog.text
+    with pytest.raises(BadRequest, match="does not replace"):
+        start({"each": "list"}, {}, "main.py", "{}")
 
 
 @pytest.mark.parametrize("is_large", [False, True])

@@ -4,6 +4,7 @@ A run is a batch job. Its upload has the project and `orch.task`, the code that 
 program on the node. Everything here runs on the submitter's machine:
 
 - `settings/`   checks a run's settings, and builds its job
+- `slurm/`      reads the directives of a Slurm script
 - `pins/`       reads what a project declares about its Python and its packages
 - `functions/`  collects a function with its arguments, modules and globals
 - `uploads/`    chooses and sends the files

@@ -17,6 +17,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import IO
 
+from ..processes.standard_input import DROPPED, unread_bytes
 from ..processes.stopping import Stop, kill_tree, stop_signals
 
 assert sys.platform != "win32"
@@ -103,7 +104,9 @@ class ItemProcess:
         self._exit_code = 0
         self._stop: Stop | None = None
         """The task's stop signal on its way through the item's processes."""
-        self._no_input = os.open(os.devnull, os.O_RDONLY)
+        self._is_input_dropped = (local / DROPPED).exists()
+        self._input, self._input_end = os.pipe() if self._is_input_dropped else (os.open(os.devnull, os.O_RDONLY), -1)
+        """For dropped input, a pipe with one byte, whose absence shows that the item has read."""
         # Each handled signal writes to this pipe, so one `select` waits for output and for the item's exit.
         self._wakeup, waker = os.pipe()
         os.set_blocking(waker, False)
@@ -118,6 +121,11 @@ class ItemProcess:
     def was_killed(self) -> bool:
         """Whether SIGKILL has ended the last item, or the program that its shell ran."""
         return self._exit_code in (-signal.SIGKILL, 128 + signal.SIGKILL)
+
+    @property
+    def has_read_dropped_input(self) -> bool:
+        """Whether the last item has read its standard input, although the submitter's was not sent."""
+        return self._is_input_dropped and not unread_bytes(self._input)
 
     def _pass_on_stop(self, number: int, _: object) -> None:
         self.stops.append(number)
@@ -137,7 +145,9 @@ class ItemProcess:
         """
         stdout, stdout_end = os.pipe()
         stderr, stderr_end = os.pipe()
-        self._pid = self._spawn(variables, (self._no_input, stdout_end, stderr_end))
+        if self.has_read_dropped_input:
+            os.write(self._input_end, b" ")
+        self._pid = self._spawn(variables, (self._input, stdout_end, stderr_end))
         process_group = self._pid
         pipes = {stdout: self.stdout, stderr: self.stderr}
         is_in_time = self._wait(pipes, timeout)
@@ -180,7 +190,7 @@ class ItemProcess:
             seconds_left = deadline - time.monotonic() if self._pid else TICK_SECONDS
             self._poll(pipes, max(min(seconds_left, TICK_SECONDS), 0))
             is_cancelled = bool(self._pid) and self._tick()
-            if is_cancelled:
+            if is_cancelled or self.has_read_dropped_input:
                 deadline = 0
             if time.monotonic() >= deadline:  # a tick may wait for the servers while the item exits in time
                 self._reap()

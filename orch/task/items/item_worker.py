@@ -32,6 +32,7 @@ from .item_record import Head  # noqa: E402
 from .item_rules import SIGKILL, SIGNALLED, attempt_result, error_text  # noqa: E402
 from .item_space import ItemSpace  # noqa: E402
 
+NO_INPUT = "an item has no standard input: `-each -` makes an item of each line, and </dev/null gives an empty input"
 REASON_BYTES = 2 << 10
 """A failed item's error has this much of the end of its stderr: enough for a traceback, and little for the call log."""
 
@@ -56,6 +57,7 @@ class ItemWorker:
             scratch=plan.get("scratch", ()),
         )
         self._variables = {**os.environb, b"ORCH_ARRAY_SIZE": b"%d" % self._first_positions[-1]}
+        self._variables.update(item_plan.slurm_variables(self._ranges))
         self._claims = Claims(lambda: ItemOutcomes(self._space.spool))
         self._process = ItemProcess(command, local, self._tick, plan["stop"])
 
@@ -96,9 +98,12 @@ class ItemWorker:
         """Make all attempts of an item, and add the item's outcome unless the worker is stopped meanwhile."""
         process = self._process
         index = self._index_at(position)
-        self._variables[b"ORCH_ARRAY_INDEX"] = b"%d" % index
+        self._variables[b"ORCH_ARRAY_INDEX"] = self._variables[b"SLURM_ARRAY_TASK_ID"] = b"%d" % index
         if self._array["has_lines"]:
-            self._variables[b"ORCH_ARRAY_LINE"] = item_plan.line_at(self._local, position)
+            line = item_plan.line_at(self._local, position)
+            self._variables[b"ORCH_ARRAY_LINE"] = line
+            if "columns" in self._array:
+                self._variables.update(item_plan.field_variables(self._array["columns"], line))
         reason = self._space.reason_not_to_start(position, self._retries)
         for log in (process.stdout, process.stderr):
             log.begin(index, is_continued=bool(reason))  # the log of the killed attempt shows what went wrong
@@ -126,6 +131,8 @@ class ItemWorker:
             status = process.run(self._variables, self._array["timeout"])
             if process.stops or self._claims.is_cancelled:
                 return 1, "interrupted"
+            if process.has_read_dropped_input:
+                return 1, NO_INPUT
             exit_code, reason = attempt_result(status, self._array["timeout"])
             if not reason:
                 return exit_code, ""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import sys
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -24,14 +23,10 @@ USE_ALL_GPUS = ("accelerate", "deepspeed")
 WRAPPERS = ("python", "uv", "conda", "mamba", "micromamba", "pixi", "env")
 """These programs take any number of options before the launcher."""
 MASKS = ("NVIDIA_VISIBLE_DEVICES", "ROCR_VISIBLE_DEVICES", "ZE_AFFINITY_MASK")
-ONE_PROCESS = (
-    "warning: the run has {} GPUs, but torchrun starts one process, as it does locally. "
-    "Add -nodes 1 to the run, or --nproc-per-node gpu to torchrun"
-)
 
 
 def count_workers(command: Sequence[str]) -> int:
-    """For a run that is no gang; 1 for any other program. Warns of a `torchrun` that would leave GPUs idle."""
+    """For a run that is no gang; 1 for any other program."""
     start = _launcher_position(command)
     if start is None:
         return 1
@@ -44,9 +39,15 @@ def count_workers(command: Sequence[str]) -> int:
     gpus = _gpus()
     if given == "cpu" or (given == "auto" and not gpus):
         return os.cpu_count() or 1
-    if is_torch and not given and gpus > 1:
-        print(ONE_PROCESS.format(gpus), file=sys.stderr)
     return max(gpus, 1) if given or launcher in USE_ALL_GPUS else 1
+
+
+def lacks_process_count(command: Sequence[str]) -> bool:
+    """Whether the command is a `torchrun` without `--nproc-per-node`, which starts one process."""
+    start = _launcher_position(command)
+    if start is None or not os.path.basename(command[start]).startswith("torch"):
+        return False
+    return not any(word.startswith("--np") for word in command[start:])  # argparse takes abbreviations
 
 
 def _launcher_position(command: Sequence[str]) -> int | None:

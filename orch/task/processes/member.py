@@ -26,8 +26,7 @@ ALONE = (
 
 def run_member(python: str, command: Sequence[str], *, is_launcher: bool) -> int:
     """A launcher such as `torchrun` starts the node's processes itself, so it runs once."""
-    if interface := _interface(os.environ.get("NOMAD_IP_" + environment.PORT_LABEL, "")):
-        os.environ.setdefault("GLOO_SOCKET_IFNAME", interface)  # gloo would use the host name, often 127.0.1.1
+    choose_interface()
     count = 1 if is_launcher else max(environment.gpus(), 1)
     environments = [process_variables(os.environ, index, count) for index in range(count)]
     if _has_jax(python):
@@ -37,6 +36,12 @@ def run_member(python: str, command: Sequence[str], *, is_launcher: bool) -> int
     code = run_all(command, environments, watch.check)
     watch.check(is_over=code == 0)
     return code
+
+
+def choose_interface() -> None:
+    """gloo would use the address of the host's name, which is often 127.0.1.1."""
+    if interface := _interface(os.environ.get("NOMAD_IP_" + environment.PORT_LABEL, "")):
+        os.environ.setdefault("GLOO_SOCKET_IFNAME", interface)
 
 
 def process_variables(member: Mapping[str, str], index: int, count: int) -> dict[str, str]:

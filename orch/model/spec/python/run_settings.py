@@ -321,7 +321,9 @@ class ArraySettings(TypedDict, total=False):
     each: Annotated[
         str | Path | bytes | Iterable[str | Path] | None,
         Setting(
-            "Run once for each line of a file, which the item finds in $ORCH_ARRAY_LINE.", "each file", section="Arrays"
+            "Run once for each line of a file, or record of a .csv or .tsv file, which is in $ORCH_ARRAY_LINE.",
+            "each file",
+            section="Arrays",
         ),
     ]
     max_parallel: Annotated[
@@ -366,6 +368,14 @@ class ProgramSettings(RunSettings, ArraySettings, total=False):
             "Directory above the current one to upload, such as `..`. The program starts where you are.",
             "root dir",
             section="Files and data",
+        ),
+    ]
+    slurm_ignore: Annotated[
+        Sequence[str],
+        Setting(
+            "Directive or command that a Slurm script runs without, such as exclusive or module; all: read no #SBATCH.",
+            "slurm-ignore name",
+            "texts",
         ),
     ]
 

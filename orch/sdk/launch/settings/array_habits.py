@@ -1,37 +1,27 @@
-"""Warnings for a command that is written for the arrays of Slurm, xargs or GNU parallel. The command runs unchanged."""
+"""Rejects a command that is written for xargs or GNU parallel, whose items would all do the same."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-SCRIPT_BYTES: Final = 256 << 10
-SCRIPT_WORDS: Final = 8
-"""A script is named among the first words of a command."""
+from orch.model.errors import BadRequest
+from orch.sdk.launch.settings.shell_commands import script_of, script_text
+
+_PLACEHOLDER: Final = re.compile(r"(?<!\$)\{(|\.|/|//|/\.|#)\}")
 
 
-def habit_warnings(command: Sequence[str], root: Path, *, has_lines: bool) -> list[str]:
-    """Reads the command, and the files of the working directory that it names."""
-    text = "\n".join([*command, *(_start_of(root, word) for word in command[:SCRIPT_WORDS])])
-    warnings = []
-    if re.search(r"^#SBATCH\s", text, re.MULTILINE):
-        warnings.append("orch ignores #SBATCH lines: pass the resources as options, such as -memory and -gpus")
-    if re.search(r"ORCH_ARRAY_(INDEX|LINE)", text):
-        return warnings
-    if "SLURM_ARRAY_TASK_ID" in text:
-        warnings.append("orch does not set SLURM_ARRAY_TASK_ID: an item finds its index in ORCH_ARRAY_INDEX")
-    if any("{}" in word and (has_lines or " " not in word) for word in command):
+def check_placeholders(command: Sequence[str], root: Path, *, has_lines: bool) -> None:
+    """Braces are the program's own if the command, or the script that it runs, reads its item. Raises: BadRequest."""
+    if not (found := _PLACEHOLDER.search(" ".join(command))):
+        return
+    script = script_of(command)
+    text = "\n".join([*command, script_text(root / script) if script else ""])
+    if not re.search(r"ORCH_ARRAY_(INDEX|LINE|FIELD_)|SLURM_ARRAY_TASK_ID", text):
         variable = "ORCH_ARRAY_LINE" if has_lines else "ORCH_ARRAY_INDEX"
-        warnings.append(f"orch does not replace {{}} in a command: write sh -c 'COMMAND \"${variable}\"'")
-    return warnings
-
-
-def _start_of(root: Path, word: str) -> str:
-    with suppress(OSError, ValueError):
-        if (path := root / word).is_relative_to(root) and path.is_file():
-            with path.open("rb") as file:
-                return file.read(SCRIPT_BYTES).decode(errors="replace")
-    return ""
+        raise BadRequest(
+            f"orch does not replace {found[0]} in a command: write sh -c 'COMMAND \"${variable}\"'. "
+            "For an empty JSON object, write { }"
+        )

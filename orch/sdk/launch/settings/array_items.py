@@ -74,14 +74,18 @@ def checked_range(indexes: range) -> Indexes:
 
 def parse_lines(data: bytes | io.BufferedIOBase, source: str) -> list[bytes]:
     """The lines that are not blank, in UTF-8 and without trailing spaces. Raises: BadRequest, OSError."""
-    file = io.BytesIO(data) if isinstance(data, bytes) else data
-    try:
-        lines = decode_text(_read_bounded(file, source), source).encode().splitlines()
-    except NotText as error:
-        raise BadRequest(str(error)) from None
+    lines = read_text(io.BytesIO(data) if isinstance(data, bytes) else data, source).encode().splitlines()
     unmarked = (line.removeprefix(codecs.BOM_UTF8) for line in lines)  # `cat` keeps inner byte order marks
     numbered = ((number, line.rstrip(b" ")) for number, line in enumerate(unmarked, 1) if line.strip())
     return checked_lines(numbered, source)
+
+
+def read_text(file: io.BufferedIOBase, source: str) -> str:
+    """Raises: BadRequest, OSError."""
+    try:
+        return decode_text(_read_bounded(file, source), source)
+    except NotText as error:
+        raise BadRequest(str(error)) from None
 
 
 def _read_bounded(file: io.BufferedIOBase, source: str) -> bytes:

@@ -14,8 +14,9 @@ from orch.model.errors import BadRequest
 from orch.model.spec.python.run_settings import ArraySettings, ProgramSettings, RunSettings, rejected_by
 from orch.model.values import DEFAULT_PARALLEL
 from orch.sdk.launch.settings import array_items
-from orch.sdk.launch.settings.array_habits import habit_warnings
+from orch.sdk.launch.settings.array_habits import check_placeholders
 from orch.sdk.launch.settings.array_items import check_max_parallel
+from orch.sdk.launch.settings.array_tables import DELIMITERS, parse_table
 from orch.sdk.launch.settings.run_checks import check_settings, item_stop, timeout_seconds
 from orch.sdk.launch.settings.run_data_settings import DataSettings
 from orch.sdk.launch.settings.run_inputs import inside, output_name
@@ -57,13 +58,12 @@ def prepare(settings: ProgramSettings, command: Sequence[str] = ()) -> Prepared:
                 raise TypeError(f"{name} applies only to an array, which needs array or each{advice}")
         return Prepared(cast(RunSettings, common), {}, {}, {"script": {}})
     _check_fit(settings)
-    lines = _lines(settings["each"]) if settings.get("each") is not None else []
+    columns, lines = _items(settings["each"]) if settings.get("each") is not None else (None, [])
     indexes = array_items.Indexes([range(len(lines))]) if lines else _indexes(settings["array"])
     total = sum(map(len, indexes.ranges))
     root = Path(settings.get("working_dir") or ".").resolve()
     outputs = _outputs(root, common.pop("outputs", ()))
-    for warning in habit_warnings(list(map(str, command)), root, has_lines=bool(lines)):
-        log.warning("%s", warning)
+    check_placeholders(list(map(str, command)), root, has_lines=bool(lines))
     array: item_plan.ArrayPlan = {
         "ranges": [(part.start, part.stop, part.step) for part in indexes.ranges],
         "has_lines": bool(lines),
@@ -72,6 +72,9 @@ def prepare(settings: ProgramSettings, command: Sequence[str] = ()) -> Prepared:
         "checkpoint": _checkpoint(root, common.pop("checkpoint", None)),
         "final_exit_codes": _exit_codes(settings.get("fail_on_exit_codes") or ()),
     }
+    if columns:
+        array["columns"] = columns
+        log.warning("The first line is the header. Each item gets %s", ", ".join(columns["variables"]))
     common["fail_on_exit_codes"] = list(item_plan.FINAL_WORKER_CODES)
     workers = min(_max_parallel(settings.get("max_parallel"), indexes.max_parallel), total)
     plan: Plan = {"array": array, "workers": workers, "stop": item_stop(settings)}
@@ -100,19 +103,22 @@ def _indexes(array: object) -> array_items.Indexes:
     return array_items.parse_range(array)
 
 
-def _lines(each: object) -> list[bytes]:
+def _items(each: object) -> tuple[item_plan.Columns | None, list[bytes]]:
+    """The columns, if `each` is a table, and the line of each item."""
     if isinstance(each, bytes | io.BufferedIOBase):
-        return array_items.parse_lines(each, "the input")
+        return None, array_items.parse_lines(each, "the input")
     if isinstance(each, str | os.PathLike):
         source = f"the item file {os.fspath(each)!r}"
         try:
             with Path(each).open("rb") as file:
-                return array_items.parse_lines(file, source)
+                if delimiter := DELIMITERS.get(Path(each).suffix.lower()):
+                    return parse_table(array_items.read_text(file, source), delimiter, source)
+                return None, array_items.parse_lines(file, source)
         except OSError as error:
             raise BadRequest(f"cannot read {source}: {error.strerror}") from None
     if not isinstance(each, Iterable):
         raise TypeError(f"each is the path of a file or a list of texts, not {each!r:.60}")
-    return array_items.checked_lines(enumerate(map(_encoded, each), 1), "each")
+    return None, array_items.checked_lines(enumerate(map(_encoded, each), 1), "each")
 
 
 def _encoded(line: object) -> bytes:

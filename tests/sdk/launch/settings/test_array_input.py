@@ -1,6 +1,8 @@
-"""Item files that are read in blocks, warnings about other tools' habits, and the paths that a worker sends."""
+"""Item files that are read in blocks, tables, other tools' braces, and the paths that a worker sends."""
 
 import io
+import re
+from contextlib import suppress
 
 import pytest
 from hypothesis import given
@@ -9,7 +11,8 @@ from hypothesis import strategies as st
 from orch.model.errors import BadRequest
 from orch.node.task_hooks.items import checked_path
 from orch.sdk.launch.settings import array_items, arrays
-from orch.sdk.launch.settings.array_habits import habit_warnings
+from orch.sdk.launch.settings.array_tables import parse_table
+from orch.task.items.item_plan import field_variables
 from tests.support.cases import cases
 
 
@@ -38,18 +41,12 @@ def test_lines_do_not_depend_on_the_blocks(text, encoding, size):
 
 
 @pytest.mark.parametrize(
-    ("command", "expected"),
-    [
-        (["bash", "job.sh"], ["#SBATCH", "SLURM_ARRAY_TASK_ID"]),
-        (["gzip", "{}.txt"], ["{}"]),
-        (["sh", "-c", "SLURM_ARRAY_TASK_ID=$ORCH_ARRAY_INDEX ./train"], []),
-        (["sh", "-c", "echo {} > config.json", "x" * 5000], []),
-    ],
+    "command",
+    [["bash", "job.sh", "{}"], ["sh", "-c", "echo {} $ORCH_ARRAY_INDEX", "x" * 5000], ["train", "{ }", "${#}"]],
 )
-def test_habits_of_other_tools_are_named(command, expected, tmp_path, caplog):
-    (tmp_path / "job.sh").write_text("#!/bin/bash\n#SBATCH --mem=4G\necho $SLURM_ARRAY_TASK_ID\n")
-    arrays.prepare({"array": "0-2", "working_dir": tmp_path}, command)
-    assert all(word in message for word, message in zip(expected, caplog.messages, strict=True))
+def test_braces_are_left_to_a_program_that_reads_its_item(command, tmp_path):
+    (tmp_path / "job.sh").write_text("echo $SLURM_ARRAY_TASK_ID\n")
+    assert arrays.prepare({"array": "0-2", "working_dir": tmp_path}, command).kind["array"]["items"] == 3
 
 
 @pytest.mark.parametrize("path", ["", "/etc", "secrets/a", "local/../secrets", "local//a", "local/\0", "local/\ud800"])
@@ -62,35 +59,49 @@ def test_a_worker_names_only_paths_below_local(path):
     "command, has_lines, end",
     braces_for_an_index=(["gzip", "{}.txt"], False, "$ORCH_ARRAY_INDEX\"'"),
     braces_for_a_line_in_a_shell=(["sh", "-c", "gzip {}"], True, "$ORCH_ARRAY_LINE\"'"),
-    resources_of_a_ported_script=(["sh", "-c", "#SBATCH --mem=4G\necho $ORCH_ARRAY_LINE {}"], True, "-gpus"),
+    braces_for_an_index_in_a_shell=(["sh", "-c", "train --seed {}"], False, "$ORCH_ARRAY_INDEX\"'"),
+    a_form_of_gnu_parallel=(["convert", "{.}.png"], True, "$ORCH_ARRAY_LINE\"'"),
 )
-def test_the_advice_fits_the_kind_of_array(tmp_path, caplog, command, has_lines, end):
-    arrays.prepare({"working_dir": tmp_path, **({"each": ["a"]} if has_lines else {"array": "0"})}, command)
-    (warning,) = caplog.messages
-    assert warning.endswith(end)
+def test_braces_are_rejected_with_advice_for_the_kind_of_array(tmp_path, command, has_lines, end):
+    with pytest.raises(BadRequest, match=re.escape(end)):
+        arrays.prepare({"working_dir": tmp_path, **({"each": ["a"]} if has_lines else {"array": "0"})}, command)
 
 
-def test_a_file_outside_the_working_directory_is_not_searched_for_habits(tmp_path):
-    (tmp_path / "job.sh").write_text("#SBATCH --mem=4G")
-    assert habit_warnings([str(tmp_path / "job.sh"), "\0"], tmp_path / "project", has_lines=False) == []
+def records(text, delimiter=","):
+    columns, lines = parse_table(text, delimiter, "the file")
+    return [
+        {name.decode().split("_", 3)[3]: cell.decode() for name, cell in field_variables(columns, line).items()}
+        for line in lines
+    ]
 
 
-def test_a_list_has_a_limit_in_bytes(monkeypatch):
-    monkeypatch.setattr(array_items, "MAX_LIST_BYTES", 10)
-    with pytest.raises(BadRequest, match="list is too long"):
-        array_items.parse_lines(b"a line that is longer", "list")
+@cases(
+    "text, delimiter",
+    plain=('prompt,top k\n"a, ""b""\nc",1\nd,\n', ","),
+    windows=('prompt,top k\r\n"a, ""b""\r\nc",1\r\nd,', ","),
+    semicolons_and_empty_cells=(';;\n prompt ;top k;\n"a, ""b""\nc";1;\n;;\nd;;\n', ","),
+    declared_separator=('sep=|\nprompt|top k\n"a, ""b""\nc"|1\nd|\n', ","),
+    tabs=('prompt\ttop k\n"a, ""b""\nc"\t1\nd\t\n', "\t"),
+)
+def test_a_table_has_an_item_for_each_record(text, delimiter):
+    assert records(text, delimiter) == [{"PROMPT": 'a, "b"\nc', "TOP_K": "1"}, {"PROMPT": "d", "TOP_K": ""}]
 
 
-def test_joined_files_lose_their_byte_order_marks_and_keep_their_tabs():
-    assert array_items.parse_lines("a\t\n".encode("utf-8-sig") * 2, "list") == [b"a\t"] * 2
+@cases(
+    "text, error",
+    no_header=("0.1,3\n0.2,4\n", "line 1 of the file is the header, but its column 1 is '0.1'"),
+    a_title=("Sweep,\nrate,seed\n0.1,3\n", "line 2 of the file has 2 cells, but the header has 1"),
+    a_short_record=('a,b\n"x\ny",1\nz\n', "line 4 of the file has 1 cells"),
+    an_open_quote=('a,b\n1,2\n"x,3\n', "record in line 3"),
+    equal_names=("top k,Top-K\n1,2\n", "both be ORCH_ARRAY_FIELD_TOP_K"),
+    only_a_header=("a,b\n", "has no items"),
+)
+def test_a_bad_table_is_rejected_with_its_line(text, error):
+    with pytest.raises(BadRequest, match=error):
+        records(text)
 
 
-def test_an_error_names_its_line_also_in_a_later_block(monkeypatch):
-    monkeypatch.setattr(array_items, "BLOCK_BYTES", 4)
-    with pytest.raises(BadRequest, match="line 6 of list"):
-        array_items.parse_lines(b"a\nb\n\nc\nd\n\0", "list")
-
-
-def test_a_fraction_is_no_number_of_workers():
-    with pytest.raises(BadRequest, match="a whole number from 1"):
-        arrays.prepare({"array": "0-9", "max_parallel": 1.5})
+@given(st.text('ab1,;\t"\n\r \0'), st.sampled_from(",\t"))
+def test_any_text_gives_whole_records_or_an_error(text, delimiter):
+    with suppress(BadRequest):
+        assert len({tuple(record) for record in records(text, delimiter)}) == 1
