@@ -119,7 +119,7 @@ class RunRecorder:
 
         await until(lambda: len(uploaded()) == 2)
         await asyncio.to_thread(self._client.put, "/v1/system/gc")
-        await until(lambda: not list(state().jobs()))
+        await until(lambda: not list(state().jobs()) and len(uploaded()) == 2)  # a long log renews the record
         keys = (uploaded()[self.jobs["archived"]],)
         await self._server.replica.propose(HistoryUpdate(evicted=keys, evicted_outputs=keys))
 
