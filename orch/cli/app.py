@@ -104,9 +104,20 @@ class Leaf(FlagCommand):
                 ctx.exit()
             _show_help(ctx)
             raise
+        except Failure as error:
+            raise Failure(str(error), code=self.command.failure_code or error.code) from error
 
     def invoke(self, ctx: click.Context) -> int:
-        call = Call(self.path, self.parsed(ctx), program_of(ctx))
+        call = Call(self.path, self.parsed(ctx), program_of(ctx), failure_code=self.command.failure_code)
+        try:
+            return self._run(call)
+        except OrchError as error:
+            if call.failure_code is None:
+                raise
+            text = str(error) if isinstance(error, Failure) else f"Error: {error}"
+            raise Failure(text, code=call.failure_code) from error
+
+    def _run(self, call: Call) -> int:
         least, most = self.command.takes
         if not least <= len(call.args) <= most:
             problem = "Too few arguments" if len(call.args) < least else "Too many arguments"

@@ -67,6 +67,8 @@ class Command:
     rewrite: Rewrite = list
     brief_help: Callable[[str], str] | None = None
     """The text for `-h`, given the program's name, if the whole help is long."""
+    failure_code: int | None = None
+    """The exit code of every error, for a command that otherwise exits with a program's code."""
 
 
 def command(
@@ -77,6 +79,7 @@ def command(
     is_remote: bool = True,
     rewrite: Rewrite = list,
     brief_help: Callable[[str], str] | None = None,
+    failure_code: int | None = None,
 ) -> Callable[[Callable[[Call], int | None]], Command]:
     """Declare a command.
 
@@ -85,7 +88,8 @@ def command(
     """
 
     def make(function: Callable[[Call], int | None]) -> Command:
-        return Command(function, usage, (*flags, *(COMMON if is_remote else ())), takes, forwards, rewrite, brief_help)
+        all_flags = (*flags, *(COMMON if is_remote else ()))
+        return Command(function, usage, all_flags, takes, forwards, rewrite, brief_help, failure_code)
 
     return make
 
@@ -132,6 +136,8 @@ class Call:
     stdout: Output = field(default_factory=lambda: Output(sys.stdout))
     stderr: Output = field(default_factory=lambda: Output(sys.stderr))
     has_opened_page: bool = False
+    failure_code: int | None = None
+    """Starts as the command's `failure_code`."""
 
     @property
     def args(self) -> tuple[str, ...]:

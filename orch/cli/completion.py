@@ -19,7 +19,7 @@ from orch.model.errors import OrchError
 from orch.sdk.client import api
 
 CONTEXTS: Final = {
-    **dict.fromkeys(("job", "status", "stop", "start", "ls", "logs", "outputs", "cancel"), "jobs"),
+    **dict.fromkeys(("job", "status", "stop", "start", "ls", "logs", "wait", "outputs", "cancel"), "jobs"),
     **dict.fromkeys(("alloc", "exec"), "allocs"),
     "node": "nodes",
     "node pool": "node_pools",

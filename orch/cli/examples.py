@@ -24,6 +24,7 @@ EXAMPLES: Final[dict[str, tuple[tuple[str, str], ...]]] = {
     "run": (("-gpus 1 python train.py --epochs 3", "run a program"), *_RUN),
     "ls": (("", "unfinished runs, then the newest"), ("-all 'sweep-*'", "all runs whose name matches")),
     "logs": (("-f", "follow your latest run"), ("-n 20 baseline", "the end of the run with this name")),
+    "wait": (("", "wait for your latest run"), ("-timeout 2h 'sweep-*'", "wait for all matching runs")),
     "outputs": (
         ("", "download the files of your latest run"),
         ("baseline out/model.pt", "download one file of a run"),

@@ -22,7 +22,7 @@ def _group(line: str) -> Entry:
 
 FIRST_SCREEN: Final = {
     "Run": ("dev", "run", "shell", "serve"),
-    "Follow runs and get their results": ("ls", "logs", "outputs", "cancel", "data"),
+    "Follow runs and get their results": ("ls", "logs", "wait", "outputs", "cancel", "data"),
     "Cluster": ("status", "node", "ui", "up"),
 }
 """What `orch -h` lists, by purpose. The help must fit a terminal of 24 lines."""
@@ -48,6 +48,7 @@ OWN: Final = (
     "sim",
     "ls",
     "logs",
+    "wait",
     "outputs",
     "cancel",
     "queue",
@@ -95,6 +96,7 @@ COMMANDS: Final[dict[str, Entry]] = {
     "shell": Entry("shell:shell", "Open a shell on the cluster, with GPUs if asked"),
     "ls": Entry("ls:ls", "List runs: unfinished first, then the newest, with why they failed"),
     "logs": Entry("logs:logs", "Print a run's output; alone, that of your latest run"),
+    "wait": Entry("wait:wait", "Wait until runs have ended, and exit with their exit code"),
     "outputs": Entry("outputs:outputs", "Download a run's files; alone, those of your latest run"),
     "cancel": Entry("cancel:cancel", "Stop runs by ID, name or pattern"),
     "stop": Entry("job.stop:stop", "Stop jobs and their allocations"),
@@ -437,7 +439,7 @@ SYNONYMS: Final = {
     **dict.fromkeys(("kill", "abort", "rm", "delete", "terminate", "scancel"), "cancel"),
     **dict.fromkeys(("submit", "launch", "train", "sbatch", "srun"), "run"),
     **dict.fromkeys(("download", "fetch", "pull", "get", "results", "artifacts", "cp"), "outputs"),
-    **dict.fromkeys(("tail", "attach", "follow", "watch", "wait"), "logs -f"),
+    **dict.fromkeys(("tail", "attach", "follow", "watch"), "logs -f"),
     **dict.fromkeys(("nodes", "hosts", "gpus", "sinfo"), "node status"),
     **dict.fromkeys(("show", "describe", "info"), "status"),
     **dict.fromkeys(("ssh", "salloc"), "shell"),

@@ -6,14 +6,14 @@ from orch.cli.command import Call, command, option, switch
 from orch.cli.commands.job.items import print_log
 from orch.cli.commands.job.logs import chosen_kinds, print_logs
 from orch.cli.failure import Failure, NoSuchJob
-from orch.cli.lookup import HEX, even, is_name
+from orch.cli.lookup import HEX, even, find_job, is_name
 from orch.cli.run_lookup import chosen_job
 from orch.sdk.client import api
 
 
 @command(
     "[options] [<run>] [<task>]",
-    switch("f", "Keep printing new output until the run has finished."),
+    switch("f", "Keep printing new output until the run has finished, and then say how it ended."),
     switch("tail", "Print only the end of each log."),
     option("n", "Print only this many lines at the end of each log. Default with -tail: 10.", 0, "lines"),
     option("c", "Print only this many bytes at the end of each log.", 0, "bytes"),
@@ -43,11 +43,23 @@ def logs(call: Call) -> None:
             print_log(call, chosen_kinds(call))
         else:
             print_logs(call, task=task, is_plain=True, is_tail=is_tail)
+            if call.on("f"):
+                _say_end(call)
     except NoSuchJob:
         if not _is_allocation(call, word):
             raise
         right = call.command_for("alloc logs", word)
         raise Failure(f'"{word}" is an allocation, not a job: use `{right}`') from None
+
+
+def _say_end(call: Call) -> None:
+    """The exit code of `logs` says only whether the logs were read."""
+    from orch.cli.runs.run_end import ending
+
+    job_id, namespace = find_job(call, call.args[0])
+    state = call.optional(api.get_state_job(job_id, namespace=namespace))
+    if state is not None and state["IsFinished"]:
+        call.warn(ending(state))
 
 
 def _is_allocation(call: Call, word: str) -> bool:

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import msgspec
-
 from orch.cli.command import JSON, Call, command, switch
 from orch.cli.display.job_listing import SHOWN_FINISHED, SHOWN_UNFINISHED, show_listing
 from orch.cli.failure import Failure
 from orch.cli.run_lookup import read_listing
+from orch.cli.runs.run_end import as_record
 from orch.model.runs.listing import JobListing, is_pattern
 from orch.sdk.client import api
 
@@ -29,7 +28,7 @@ def ls(call: Call) -> None:
     listing = _read(call, word)
     if word and not listing.jobs and not is_pattern(word):
         listing = _read(call, f"{word}*")
-    if call.prints_data(lambda: [_as_json(job) for job in listing.jobs]):
+    if call.prints_data(lambda: [as_record(job) for job in listing.jobs]):
         return
     if word and not listing.jobs:
         raise Failure(f'No job matches "{word}"; `{call.program} ls` lists the jobs')
@@ -46,8 +45,3 @@ def _read(call: Call, word: str) -> JobListing:
     with call.trying("Error: cannot list the jobs"):
         call.send(api.get_jobs(per_page=1))  # a rejected token gets the usual advice
     raise Failure(f"Error: this list needs the read-job capability; try `{call.program} job status`")
-
-
-def _as_json(job: msgspec.Struct) -> dict[str, object]:
-    """With every field, which the servers omit if it has its default."""
-    return {field.encode_name: getattr(job, field.name) for field in msgspec.structs.fields(job)}

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import math
+import signal
 import time
-from collections.abc import Sequence
-from contextlib import ExitStack, suppress
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import replace
 from importlib import import_module
 from pathlib import Path
-from threading import Event, Thread
+from threading import Event, Thread, current_thread, main_thread
 from typing import TYPE_CHECKING, Final
 
 from orch.cli.command import COMMON, Call, command
@@ -16,15 +18,18 @@ from orch.cli.commands.alloc.port_forward import forward_run
 from orch.cli.commands.job import outputs
 from orch.cli.commands.job import run as job_run
 from orch.cli.commands.named_data import name_published
+from orch.cli.display import outcome
 from orch.cli.failure import Failure
 from orch.cli.late_flags import reject_late_flags
 from orch.cli.runs import run_help, run_line
+from orch.cli.runs.run_end import record_of
 from orch.cli.runs.run_flags import settings_of
 from orch.cli.runs.run_hints import hint_for
 from orch.cli.runs.run_line import FLAGS, JOB_FLAGS, SHARED_FLAGS
 from orch.cli.runs.run_placement import announce, warn_if_unfit
 from orch.model import responses
 from orch.model.errors import Forbidden, OrchError
+from orch.model.jobs.state import OWN_FAILURE
 from orch.sdk.client import api
 from orch.task.pasting import shell_word
 
@@ -38,7 +43,8 @@ _LISTED_FLAGS: Final = (
     *(flag._replace(section="Options for both") for flag in SHARED_FLAGS),
     *(flag._replace(section="Options for a job file") for flag in JOB_FLAGS),
 )
-STOPPED: Final = 130
+SIGNALLED: Final = 128
+"""A shell adds the number of the signal that has ended a command."""
 REQUEUE_POLL_SECONDS: Final = 0.5
 STOP_POLL_SECONDS: Final = 0.2
 QUIET_STOP_SECONDS: Final = 2.0
@@ -51,12 +57,14 @@ QUIET_STOP_SECONDS: Final = 2.0
     forwards=run_line.starts_with_program,
     rewrite=run_line.without_habits,
     brief_help=run_help.brief,
+    failure_code=OWN_FAILURE,
 )
 def run(call: Call) -> int:
     """Run a Python script or a command, or a job file as `job run` does.
 
     For a script or a command, the current directory is uploaded without the files that git ignores. The output is
-    streamed, and the exit code is returned. Ctrl-C stops the run; with -detach the job ID is printed instead.
+    streamed, and the exit code is returned: 124 at the time limit, and 125 for a failure that is not the program's.
+    Ctrl-C and SIGTERM stop the run. With -detach the job ID is printed instead.
 
     All words after the program are the program's. One of orch's flags there, written with a single dash, is an error,
     unless -- comes before the program.
@@ -74,10 +82,27 @@ def run(call: Call) -> int:
     if not line.has_separator:
         run_line.check_program(call.args)
     reject_late_flags(call, (*FLAGS, *SHARED_FLAGS, *COMMON))
-    return _run_program(call)
+    with _interrupted_by_sigterm():
+        return _run_program(call)
+
+
+class _Terminated(KeyboardInterrupt):
+    """This process has got SIGTERM, as when a CI system cancels its job."""
+
+
+@contextmanager
+def _interrupted_by_sigterm() -> Iterator[None]:
+    def interrupt(*_: object) -> None:
+        raise _Terminated
+
+    with ExitStack() as stack:
+        if current_thread() is main_thread():
+            stack.callback(signal.signal, signal.SIGTERM, signal.signal(signal.SIGTERM, interrupt))
+        yield
 
 
 def _run_job_file(call: Call) -> int:
+    call.failure_code = None  # the exit codes are those of `job run`
     if wrong := [flag.name for flag in FLAGS if call.has(flag.name)]:
         raise Failure(f"-{wrong[0]} applies only to programs, and {call.args[0]} is a job file")
     if len(call.args) > 1:
@@ -118,17 +143,29 @@ def _run_program(call: Call) -> int:
         raise Failure(f"Error: {error}") from None
     call.client.region = job.client.region  # a resumed run starts in the region of its checkpoint
     if call.on("detach"):
-        call.say(job.id)
+        if not call.prints_data(lambda: record_of(call, job.id)):
+            call.say(job.id)
         warn_if_unfit(call, job)
         return 0
+    if not call.on("json"):
+        return _attach(call, job, settings, piped)
+    code = _attach(replace(call, stdout=call.stderr), job, settings, piped)
+    call.prints_data(record_of(call, job.id))
+    return code
+
+
+def _attach(call: Call, job: JobHandle, settings: ProgramSettings, piped: PipedInput | None) -> int:
+    """Follow a run to its end, and return its exit code. An array has no `piped` input."""
     try:
         with ExitStack() as stack:
             announce(call, job, settings, into=stack)
             if piped is None:
-                return array_run.follow_array(call, job, settings)
+                from orch.cli.runs.array_run import follow_array
+
+                return follow_array(call, job, settings)
             forward_run(call, job, call.texts("port"), into=stack)
             problem, stream_error, stderr = _follow(call, job, piped)
-    except KeyboardInterrupt:
+    except KeyboardInterrupt as interrupt:
         job.stop()
         call.warn(f"Stopped job {job.id}")
         if call.texts("output"):
@@ -136,14 +173,9 @@ def _run_program(call: Call) -> int:
         _suggest_resume(call, job)
         if piped is not None:
             name_left_files(call, job)
-        return STOPPED
+        return SIGNALLED + (signal.SIGTERM if isinstance(interrupt, _Terminated) else signal.SIGINT)
     note = _collect(call, job)
-    try:
-        code = _explain_failure(call, job, problem) if problem else 0
-    except Failure as failure:
-        code = failure.code
-        if str(failure):
-            call.warn(str(failure))
+    code = _explain_failure(call, job, problem) if problem else 0
     if problem:
         if hint := hint_for(stderr, settings, Path.cwd()):
             call.warn(hint)
@@ -153,7 +185,8 @@ def _run_program(call: Call) -> int:
     if note:
         call.warn(note)
     if stream_error:
-        raise Failure(stream_error, code=code or 1)
+        call.warn(stream_error)
+        return code or OWN_FAILURE
     return code
 
 
@@ -192,16 +225,18 @@ def _suggest_resume(call: Call, job: JobHandle) -> None:
 
 
 def _explain_failure(call: Call, job: JobHandle, problem: str) -> int:
-    """Returns the exit code."""
-    from orch.cli.commands.job.logs import until_end
+    """Say why the run has failed, once its tasks have ended, and return the exit code."""
     from orch.model.allocs.termination import Reason
 
-    ended = job.outcome()
-    if ended["Reason"] == Reason.OOM:
+    state = next(state for state in job._watch("complete", math.inf, time.monotonic()) if state["IsFinished"])
+    if state["Reason"] == Reason.OOM:
         call.warn(f"The run needs more than its {call.text('memory') or 'default'} memory: raise -memory")
-    if not job.allocations():
-        raise Failure(problem, code=ended["ExitCode"] or 1)
-    return until_end(call, job.id, with_logs=False) or 1  # also prints why the script failed
+    try:
+        outcome.report(call, job.id, job._outcome())
+    except Failure as failure:
+        if text := str(failure) if state["Slots"] else problem:
+            call.warn(text)
+    return state["ExitCode"] or OWN_FAILURE
 
 
 def _follow(call: Call, job: JobHandle, piped: PipedInput) -> tuple[str, str, str]:

@@ -11,9 +11,10 @@ from typing import TYPE_CHECKING, Final
 from orch.cli.command import Call, command
 from orch.cli.commands.alloc.exec import has_terminal, run_in
 from orch.cli.commands.alloc.port_forward import forward_run
-from orch.cli.commands.script_run import STOPPED, name_left_files
+from orch.cli.commands.script_run import name_left_files
 from orch.cli.display.render import go_duration
 from orch.cli.failure import Failure
+from orch.cli.main import INTERRUPTED
 from orch.cli.runs.run_flags import common_flags, settings_of
 from orch.cli.websocket import WebSocket
 from orch.model.allocs.termination import TIMED_OUT, Reason
@@ -78,7 +79,7 @@ def shell(call: Call) -> int:
             with suppress(OrchError):
                 job.wait("complete", STORE_SECONDS if call.texts("output") else 5)
     except KeyboardInterrupt:
-        return STOPPED
+        return INTERRUPTED
     finally:
         reason = _end(call, job)
     if call.texts("output"):

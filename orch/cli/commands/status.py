@@ -9,7 +9,7 @@ from orch.cli.command import JSON, TEMPLATE, VERBOSE, Call, command, load, switc
 from orch.cli.display.problems import graded_problems
 from orch.cli.failure import Failure
 from orch.cli.flags import parse
-from orch.cli.lookup import collected_job, is_name
+from orch.cli.lookup import collected_job, find_job, is_name
 from orch.sdk.client import api
 
 KINDS: Final = {
@@ -39,6 +39,7 @@ def status(call: Call) -> int | None:
 
     The ID may belong to a job, allocation, node, evaluation, deployment, volume, CSI plugin or namespace, and a run
     may be given by its name. The list is that of `ls`, after the state of the cluster and what needs attention.
+    For a job, -json prints the record of `ls -json`; `job status -json` has Nomad's form.
     """
     if not call.args:
         problems = graded_problems(call)
@@ -107,5 +108,11 @@ def _show(call: Call, name: str, arguments: tuple[str, ...]) -> int | None:
         from orch.cli.commands.job.status import show_job
 
         show_job(call, arguments[0], is_plain=True)
+        return None
+    if name == KINDS["jobs"] and call.program != "nomad" and call.on("json"):
+        from orch.cli.runs.run_end import record_of
+
+        job_id, call.client.namespace = find_job(call, arguments[0])
+        call.prints_data(record_of(call, job_id))
         return None
     return shown.run(call)

@@ -19,6 +19,7 @@ from orch.cli.commands.named_data import name_published
 from orch.cli.failure import Failure
 from orch.cli.runs.run_hints import hint_for
 from orch.model.errors import OrchError
+from orch.model.jobs.state import OWN_FAILURE
 from orch.model.spec.python.run_settings import ProgramSettings
 from orch.sdk.array.item_results import Item
 from orch.sdk.function.results import RemoteError
@@ -87,7 +88,7 @@ def follow_array(call: Call, job: JobHandle, settings: ProgramSettings) -> int:
         call.warn(f"`{call.command_for('job retry', job.id)}` runs the items without success again")
     else:
         name_published(call, job)
-    return max(display.exit_code, job.outcome()["ExitCode"] or 1) if unfinished else display.exit_code
+    return max(display.exit_code, job.state()["ExitCode"] or OWN_FAILURE) if unfinished else display.exit_code
 
 
 def _left_note(job: JobHandle, top: Path, declared: Sequence[str]) -> str:

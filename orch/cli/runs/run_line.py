@@ -28,9 +28,12 @@ FLAGS: Final = (
 )
 """The flags that only a program takes."""
 _OF_JOB_RUN: Final = tuple(flag for flag in job_run.run.flags if flag not in COMMON and flag.name != "output")
-SHARED_FLAGS: Final = tuple(flag for flag in _OF_JOB_RUN if flag.name in ("detach", "wait", "logs"))
+SHARED_FLAGS: Final = (
+    *(flag for flag in _OF_JOB_RUN if flag.name in ("detach", "wait", "logs")),
+    Flag("json", "Print the run's record as JSON, and the program's stdout on stderr. For a job file: read API JSON."),
+)
 """Flags of `job run` that also fit a program, which is always followed unless it is detached."""
-JOB_FLAGS: Final = tuple(flag for flag in _OF_JOB_RUN if flag not in SHARED_FLAGS)
+JOB_FLAGS: Final = tuple(flag for flag in _OF_JOB_RUN if flag not in SHARED_FLAGS and flag.name != "json")
 """The flags that only a job file takes."""
 JOB_FILES: Final = (".hcl", ".nomad", ".json")
 SHELL_SCRIPTS: Final = (".sh", ".bash")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from operator import attrgetter
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from orch.core.job_state import allocs
 from orch.core.job_state.releases import release_state
@@ -14,7 +14,7 @@ from orch.core.state.workloads.outcome import Outcome, shown_outcome
 from orch.model.allocs.alloc import PENDING, RUNNING, Allocation
 from orch.model.allocs.termination import Reason, Termination
 from orch.model.jobs.job import BATCH, DEAD, SYSBATCH, Job
-from orch.model.jobs.state import OF_OUTCOME, State, Verdict
+from orch.model.jobs.state import OF_OUTCOME, OWN_FAILURE, State, Verdict
 from orch.model.runs import stalls
 from orch.model.runs.kinds import has_calls
 from orch.model.scheduling import deployment as deployments
@@ -22,6 +22,9 @@ from orch.model.scheduling.deployment import Deployment
 from orch.model.scheduling.waiting import INFEASIBLE, Waiting
 from orch.model.spec.files.durations import format_duration
 from orch.task.pasting import job_command
+
+_PROGRAMS_OWN: Final = (Reason.SUCCESS, Reason.EXIT_CODE, Reason.SIGNAL, Reason.OOM, Reason.TIME_LIMIT)
+"""The ends whose exit codes a local run has too."""
 
 
 class Condition(NamedTuple):
@@ -37,6 +40,13 @@ class Condition(NamedTuple):
     deployment: Deployment | None
     outcome: Outcome | None
     missing: int
+
+    @property
+    def exit_code(self) -> int | None:
+        """What `orch run` and `orch wait` exit with; None until the job has an outcome."""
+        if self.outcome is None:
+            return None
+        return self.outcome.exit_code if self.outcome.reason in _PROGRAMS_OWN else OWN_FAILURE
 
 
 def condition_of(view: Snapshot, job: Job, tally: Tally) -> Condition:

@@ -79,7 +79,7 @@ def job_state(
         state=condition.state,
         cause=cause_of(view, condition, now),
         reason=outcome.reason if outcome else None,
-        exit_code=outcome.exit_code if outcome else None,
+        exit_code=condition.exit_code,
         has_started=any(state.started_at for alloc in goals.allocs for state in alloc.task_states.values()),
         is_finished=goals.is_finished,
         is_waiting=goals.is_waiting,

@@ -61,6 +61,10 @@ OF_OUTCOME: Final[Mapping[str, State]] = {
 """By the status of a finished job's outcome, which history stores."""
 
 
+OWN_FAILURE: Final = 125
+"""The exit code for any failure that is not the program's own, as with `docker run` and timeout(1)."""
+
+
 class Goal(StrEnum):
     """What a program can wait for."""
 

@@ -40,6 +40,15 @@ class ListedJob(Record):
     item_count: int = 0
     items_done: int | None = None
     items_failed: int | None = None
+    reason: str | None = None
+    exit_code: int | None = None
+    start_time: int = 0
+    end_time: int = 0
+    meta: Mapping[str, str] = {}
+    inputs: tuple[str, ...] = ()
+    outputs: tuple[str, ...] = ()
+    """The paths that the run has named as outputs."""
+    published: tuple[str, ...] = ()
 
 
 class JobListing(Record):

@@ -19,6 +19,7 @@ from orch.model.errors import OrchError
 from orch.model.jobs.job import DEAD, Job
 from orch.model.jobs.job_history import JobHistory
 from orch.model.jobs.state import OF_OUTCOME, State
+from orch.model.run_data.data_refs import sources_of
 from orch.model.runs.kinds import has_items, has_result, keeps_worker
 from orch.model.runs.listing import JobListing, ListedJob
 from orch.server.api.http.history import last_state
@@ -33,6 +34,8 @@ from orch.server.api.summaries.jobs import job_condition
 from orch.server.api.summaries.workload import gpu_count, run_span
 from orch.server.server import Server
 
+CODE: Final = "local/code"
+"""A run's working directory, from which users name its files."""
 MAX_DETAILED: Final = 50
 """The rows that get an exception and the counts of their items, since each needs a call to a node or to the leader."""
 MAX_RECORDS: Final = 100
@@ -46,7 +49,7 @@ async def list_jobs(server: Server, query: Query) -> JobListing:
     most = MAX_RECORDS if wanted.is_filtered else wanted.finished
     found = await in_time_slices(select(state, wanted, now, most_collected=most))
     listed = (*found.unfinished, *found.finished)
-    rows = await in_time_slices(in_steps(listed, lambda one: _row(state, query, one.job, one.status, now)))
+    rows = await in_time_slices(in_steps(listed, lambda one: _row(state, query, one.job, one.status, now, state)))
     runs: list[Run | None] = [Run(one.job, server.state) for one in listed]
     counts = Counter[str](found.counts)
     room = None if wanted.finished is None else wanted.finished - len(found.finished)
@@ -64,13 +67,14 @@ async def list_jobs(server: Server, query: Query) -> JobListing:
     return JobListing(jobs=tuple(rows), counts=counts, collected_count=collected_count)
 
 
-def _row(state: Snapshot, query: Query, job: Job, status: str, now: int) -> ListedJob:
+def _row(state: Snapshot, query: Query, job: Job, status: str, now: int, present: Snapshot) -> ListedJob:
+    """`state` has the job, and so is a past state for a collected job. The job's versions of data are `present`."""
     label = label_of(state, query, job)
     start, end = run_span(state, job)
-    if job.task_groups:
-        cause = condition.cause_of(state, finish(job_condition(state, job, now)), now)
-    else:  # the job has overflowed to another region
-        cause = job.status_description
+    # A job that has overflowed to another region has no groups here.
+    found = finish(job_condition(state, job, now)) if job.task_groups else None
+    options = [task.orch for group in job.task_groups for task in group.tasks if task.orch is not None]
+    outputs = job.run.array.outputs if job.run and job.run.array else [path for one in options for path in one.outputs]
     return ListedJob(
         id=job.id,
         namespace=job.namespace,
@@ -86,8 +90,16 @@ def _row(state: Snapshot, query: Query, job: Job, status: str, now: int) -> List
         gpus=gpu_count(job),
         command=label.command,
         commit=label.commit,
-        cause=cause,
+        cause=condition.cause_of(state, found, now) if found else job.status_description,
         item_count=label.item_count,
+        reason=found.outcome.reason if found and found.outcome else None,
+        exit_code=found.exit_code if found else None,
+        start_time=start,
+        end_time=end,
+        meta=job.meta or {},
+        inputs=tuple(map(str, sources_of(job))),
+        outputs=tuple(path.removeprefix(f"{CODE}/") for path in outputs),
+        published=tuple(version.label for version in present.versions_published_by(job.namespace, job.id)),
     )
 
 
@@ -103,7 +115,9 @@ async def _collected(
         run = await _collected_run(server, history) if at < MAX_RECORDS else None
         if run is not None and run.record is not None and wanted.accepts(run.job):
             command = run.record.command if may_read_command(wanted.query, run.job) else ""
-            found.append((replace(_row(run.state(), wanted.query, run.job, state, now), command=command), run))
+            found.append(
+                (replace(_row(run.state(), wanted.query, run.job, state, now, server.state()), command=command), run)
+            )
         elif run is None and not wanted.is_filtered:
             namespace, job_id, index = history.key
             found.append((ListedJob(id=job_id, namespace=namespace, state=state, index=index, is_finished=True), None))

@@ -1,0 +1,48 @@
+"""How a run's end reaches a script: the exit code of `run` and `wait`, and the record of `-json`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from orch.cli.command import Call
+from orch.cli.failure import Failure
+from orch.cli.run_lookup import read_listing
+from orch.model import responses
+from orch.model.jobs.state import OWN_FAILURE, State
+from orch.model.runs.listing import ListedJob
+from orch.model.runs.run_json import run_of
+
+if TYPE_CHECKING:
+    from orch.sdk.jobs.handle import JobHandle
+
+
+def exit_code_of(job: JobHandle, state: responses.JobState) -> int:
+    """For a job that has ended. An array has the highest exit code of its items. Raises: OrchError."""
+    code = state["ExitCode"]
+    if code is None:  # a service that has given up
+        return OWN_FAILURE
+    if state["State"] == State.FAILED and "Array" in run_of(job._get()):
+        return max((item.exit_code or 0 for item in job.items()), default=0) or code
+    return code
+
+
+def ending(state: responses.JobState) -> str:
+    """For example `train-1b14: failed (exited with code 3)`."""
+    cause = f" ({state['Cause']})" if state["Cause"] else ""
+    return f"{state['ID']}: {state['State']}{cause}"
+
+
+def record_of(call: Call, job_id: str) -> dict[str, object]:
+    """The job as `ls -json` lists it. Raises: Failure."""
+    listing = read_listing(call, match=job_id, details=True)
+    found = next((job for job in listing.jobs if job.id == job_id), None) if listing else None
+    if found is None:
+        raise Failure(f'Error: cannot read the record of job "{job_id}", which needs the read-job capability')
+    return as_record(found)
+
+
+def as_record(job: ListedJob) -> dict[str, object]:
+    """With every field, which the servers omit if it has its default."""
+    return {field.encode_name: getattr(job, field.name) for field in msgspec.structs.fields(job)}
