@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from orch.common.interfaces import Device, Driver, Host
 from orch.common.platform import LINUX
 from orch.common.platform.ray_certificate import ray_certificate_expiry
-from orch.model.allocs.stopping import KILL_LIMIT_ATTRIBUTE
+from orch.model.allocs.stopping import KILL_LIMIT_ATTRIBUTE, RUN_KILL_LIMIT_ATTRIBUTE
 from orch.model.errors import OrchError
 from orch.model.lang.durations import format_duration
 from orch.model.nodes.device_limits import within_limits
@@ -68,7 +68,8 @@ def describe_node(shared: Shared, node_id: str, secret_id: str, host: Host, meta
     drivers = probe_drivers(shared)
     network_attributes, more_networks = network_facts(shared.networks.cni)
     attributes = {**host.attributes, **network_attributes, **SECRETS, **shared.vaults.attributes}
-    attributes[KILL_LIMIT_ATTRIBUTE] = format_duration(max_run_kill_timeout(config.options))
+    attributes[KILL_LIMIT_ATTRIBUTE] = format_duration(config.max_kill_timeout)
+    attributes[RUN_KILL_LIMIT_ATTRIBUTE] = format_duration(max_run_kill_timeout(config.options))
     if ray_expiry := ray_certificate_expiry():
         attributes[RAY_EXPIRY_ATTRIBUTE] = str(ray_expiry[0])
     devices, failed = probe_devices(shared)

@@ -57,6 +57,8 @@ def check_separation(hosts: Hosts) -> None:
     assert "vision True net:" in output
     assert hosts.run("a", "readlink /proc/self/ns/net") not in output
     assert "Permission denied" in hosts.run("laptop", "orch job status -namespace speech", code=1)
-    assert "Permission denied" in hosts.run("laptop", "cd project && orch run -volume speech-data:/d train.py", code=1)
+    assert "Permission denied" in hosts.run(
+        "laptop", "cd project && orch run -volume speech-data:/d train.py", code=125
+    )
     elsewhere = "orch job status -address https://a:4646 -ca-cert .config/orch/contexts/vision/ca.pem"
     assert "may require a client certificate" in hosts.run("laptop", elsewhere, code=1)

@@ -240,7 +240,7 @@ def test_the_commands(team):
     assert team.cli("data", "put", "model", str(cache / "snapshot")) == "model@1\n"
     assert team.cli("data", "tag", "model", "best") == 'Tagged model@1 as "best"\n'
     assert 'no data named "modle": the nearest name is model' in team.cli(
-        "run", "-input", "modle:in", "--", "ls", code=1
+        "run", "-input", "modle:in", "--", "ls", code=125
     )
     assert team.cluster.jobs() == []
     first = team.cli(

@@ -91,7 +91,7 @@ def test_a_pipe_learns_once_why_a_run_waits_until_the_run_is_stopped(member, mon
         return progress(job, *arguments)
 
     monkeypatch.setattr(JobHandle, "_state", stop_at_the_third_poll)
-    shown = member(f"run {SMALL} -gpus 64 true", code=1).err
+    shown = member(f"run {SMALL} -gpus 64 true", code=125).err
     assert shown.count("it needs 64 GPUs") == 1 and "Running as job" not in shown
 
 
@@ -131,7 +131,7 @@ def test_an_array_without_a_failure_publishes_and_names_its_other_files(member):
 )
 def test_a_wrong_line_starts_nothing(member, line, error):
     write(Path.cwd(), {"t.py": ""})
-    assert error in member(f"run {line}", code=1).err
+    assert error in member(f"run {line}", code=125).err
     assert not member.cluster.jobs()
 
 
