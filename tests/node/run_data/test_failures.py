@@ -3,7 +3,6 @@
 import json
 import os
 import threading
-import time
 from pathlib import Path
 
 import pytest
@@ -235,8 +234,11 @@ def test_spare_generations_make_way_before_a_result_in_history(run):
     run.start(code, group=retries(3))
     run.end("failed")
     assert len(run.generations()) == 4
-    run.limit(110_000)
-    run.world.do(run.world.keeper().trim(time.time_ns()))
+    run.limit(160_000)
+    run.name = "other"
+    run.start("", {"data": os.urandom(30_000)})
+    run.end()
+    run.name = "run"
     assert (len(run.generations()), run.world.row("earlier").has_result) == (2, True)
 
 
