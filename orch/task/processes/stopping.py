@@ -278,16 +278,16 @@ class Stop:
 
     def _pause(self, shell: Process, number: int, commands: list[Process]) -> None:
         """Hold a shell still until its commands have ended. The shell then gets the signal."""
-        assert sys.platform != "win32"
-        self._send(shell.pid, signal.SIGSTOP)
+        if sys.platform == "linux":
+            with suppress(OSError):
+                os.kill(shell.pid, signal.SIGSTOP)
         self._paused.add(shell.pid)
         self._launchers.append((shell, number, commands))
 
     def _send(self, pid: int, number: int) -> None:
-        assert sys.platform != "win32"
         with suppress(OSError):
             os.kill(pid, number)
-            if pid in self._paused and number != signal.SIGSTOP:
+            if sys.platform == "linux" and pid in self._paused:
                 os.kill(pid, signal.SIGCONT)
 
 
