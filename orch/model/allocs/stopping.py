@@ -36,6 +36,6 @@ RUN_KILL_TIMEOUT: Final = 30 * SECOND
 MAX_RUN_KILL_TIMEOUT: Final = HOUR
 """The cap on a run's `kill_timeout` on a node without `max_kill_timeout`. No cap would let a run evade time limits."""
 RUN_KILL_LIMIT_ATTRIBUTE: Final = "orch.max_run_kill_timeout"
-"""The node's cap for runs."""
-KILL_LIMIT_ATTRIBUTE: Final = "orch.max_kill_timeout"
 """The node attribute with the node's cap on a run's `kill_timeout`."""
+KILL_LIMIT_ATTRIBUTE: Final = "orch.max_kill_timeout"
+"""The same for any other job."""

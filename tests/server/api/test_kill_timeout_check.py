@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from orch.model.allocs.stopping import KILL_LIMIT_ATTRIBUTE
+from orch.model.allocs.stopping import KILL_LIMIT_ATTRIBUTE, RUN_KILL_LIMIT_ATTRIBUTE
 from orch.model.errors import BadRequest
 from orch.model.nodes.node import Node
 from orch.model.values import MINUTE, SECOND
@@ -32,3 +32,11 @@ def test_a(orch, timeout, status, is_rejected):
     job = {"Orch": orch, "TaskGroups": [{"Tasks": [{"KillTimeout": timeout}]}]}
     with pytest.raises(BadRequest, match=r'node "strict" .* after 10s') if is_rejected else nullcontext():
         check_kill_timeout(job, state)
+
+
+def test_a_job_file_is_told_of_the_cap_that_a_run_does_not_have():
+    nodes = [Node(name="usual", attributes={KILL_LIMIT_ATTRIBUTE: "30s", RUN_KILL_LIMIT_ATTRIBUTE: "1h"})]
+    state = SimpleNamespace(namespace=lambda _: None, nodes_by_pool={"default": nodes}.get)
+    job = {"TaskGroups": [{"Tasks": [{"KillTimeout": MINUTE}]}]}
+    assert "kills a task after 30s" in check_kill_timeout(job, state)
+    assert check_kill_timeout({**job, "Orch": RUN}, state) == ""

@@ -140,7 +140,7 @@ async def register(server: Server, query: Query) -> JobRegisterResponse:
     request = query.read(JobRegisterRequest)
     job = await off_loop(query, partial(job_document, server, query, request.job, "register-job"))
     check_priority(request.eval_priority)
-    check_kill_timeout(job, server.state())
+    kill_warning = check_kill_timeout(job, server.state())
     configs = await accept_configs(server, query, job)
     if run_documents.has_new_fields(job) and await server.upgrades.level() < run_meta.BLOCK_LEVEL:
         job = await off_loop(query, partial(run_documents.with_keys, job))  # the leader may run release 0.6.0
@@ -158,6 +158,8 @@ async def register(server: Server, query: Query) -> JobRegisterResponse:
     else:
         multiregion.check_not_away(server.state(), registration.namespace, registration.job_id)
         response = await ask(server, registration)
+    if kill_warning:
+        response = {**response, "Warnings": add_warnings(response["Warnings"], [kill_warning])}
     return {**response, "Warnings": add_warnings(response["Warnings"], configs.warnings)}
 
 
