@@ -77,7 +77,7 @@ def test_each_item_has_its_own_retries_timeout_and_exit_code(running, array):
     script = """
         echo try; yes | head -1 >/dev/null
         case $ORCH_ARRAY_INDEX in
-            10) test -e once || { touch once; exit 1; };;
+            10) test -e $NOMAD_ALLOC_DIR/once || { touch $NOMAD_ALLOC_DIR/once; exit 1; };;
             20) sleep 600;;
             30) kill -SEGV $$;;
             40) exit 42;;
