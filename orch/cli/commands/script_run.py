@@ -8,6 +8,7 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
+from functools import partial
 from importlib import import_module
 from pathlib import Path
 from threading import Event, Thread, current_thread, main_thread
@@ -69,6 +70,8 @@ def run(call: Call) -> int:
     All words after the program are the program's. One of orch's flags there, written with a single dash, is an error,
     unless -- comes before the program.
 
+    The #SBATCH lines of a Slurm script are defaults for the flags.
+
     A job file is -, a URL, or a name that ends in .hcl, .nomad or .json.
 
     With -array or -each, the program runs once for each item. An item's output is printed when the item has finished,
@@ -120,20 +123,34 @@ def _command_settings(words: Sequence[str], settings: ProgramSettings) -> Progra
     return completed
 
 
+def _show_as_flags(call: Call, settings: ProgramSettings) -> None:
+    """The download and the advice at a run's end follow the flags, to which a Slurm script's directives add."""
+    flags = dict(call.parsed.flags)
+    if paths := settings.get("outputs"):
+        flags["output"] = tuple(map(str, paths))
+    if isinstance(memory := settings.get("memory"), int):
+        flags["memory"] = f"{memory}MiB"
+    call.parsed = call.parsed._replace(flags=flags)
+
+
 def _run_program(call: Call) -> int:
     from orch.cli.runs.run_streams import start_with_streams
+    from orch.sdk.launch.settings.arrays import is_array
+    from orch.sdk.launch.slurm.batch_script import with_directives
     from orch.sdk.runs import start_command, start_script
 
     call.send(api.get_status_leader())  # fail before packing if no cluster runs
     is_script = run_line.is_script(call.args[0])
-    start = start_script if is_script else start_command
-    settings = settings_of(call)
-    if not is_script:
-        settings = _command_settings(call.args, settings)
-        call.parsed = call.parsed._replace(arguments=run_line.as_command(call.args))
     piped = None
     try:
-        if call.has("array") or call.has("each"):
+        settings, slurm = with_directives(settings_of(call), call.args)
+        start = partial(start_script if is_script else start_command, slurm=slurm)
+        if slurm:
+            _show_as_flags(call, settings)
+        if not is_script:
+            settings = _command_settings(call.args, settings)
+            call.parsed = call.parsed._replace(arguments=run_line.as_command(call.args))
+        if is_array(settings):
             from orch.cli.runs import array_run
 
             job = array_run.start_array(call, start, settings)

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import os
-import select
-import stat
 import sys
 import time
 from collections.abc import Callable, Sequence
@@ -26,7 +24,7 @@ from orch.sdk.function.results import RemoteError
 from orch.sdk.jobs.handle import JobHandle
 from orch.sdk.jobs.stored_files import files_note
 from orch.sdk.progress_bar import ProgressBar
-from orch.task.processes.standard_input import unread_bytes
+from orch.sdk.script.piped_input import dropped_input
 
 MAX_NAMED: Final = 10
 REDRAW_SECONDS: Final = 0.2
@@ -41,20 +39,8 @@ def start_array(call: Call, start: Callable[..., JobHandle], settings: ProgramSe
     if call.on("stdin"):
         raise Failure("Error: the items of an array have no standard input; `-each -` makes an item of each line")
     if settings.get("each") == "-":
-        settings = {**settings, "each": cast(Any, sys.stdin.buffer) if sys.stdin else b""}
-    elif settings.get("each") != "/dev/stdin" and _has_input():
-        call.warn("Warning: the items of an array have no standard input; `-each -` makes an item of each line")
-    return start(settings, {}, *call.args)
-
-
-def _has_input() -> bool:
-    with suppress(AttributeError, OSError, ValueError):  # closed
-        descriptor = sys.stdin.fileno()
-        status = os.fstat(descriptor)
-        if stat.S_ISFIFO(status.st_mode) and sys.platform != "win32":
-            return bool(select.select([descriptor], [], [], 0)[0] and unread_bytes(descriptor))
-        return stat.S_ISREG(status.st_mode) and status.st_size > 0
-    return False
+        return start({**settings, "each": cast(Any, sys.stdin.buffer) if sys.stdin else b""}, {}, *call.args)
+    return start(settings, {} if settings.get("each") == "/dev/stdin" else dropped_input(), *call.args)
 
 
 def follow_array(call: Call, job: JobHandle, settings: ProgramSettings) -> int:

@@ -49,7 +49,7 @@ def read(run, monkeypatch):
     seen = SimpleNamespace()
 
     def start_with_streams(call, start, settings):
-        seen.words, seen.is_script, seen.token = shlex.join(call.args), start is start_script, call.text("token")
+        seen.words, seen.is_script, seen.token = shlex.join(call.args), start.func is start_script, call.text("token")
         seen.settings = {name: value for name, value in settings.items() if name != "cluster"}
         raise KeyboardInterrupt
 
