@@ -321,7 +321,7 @@ def _requeue_cause(alloc: responses.AllocationListStub) -> str:
     if REBOOTED in kinds:
         return "the run's host has rebooted, and the run starts again from its stored files"
     if HOST_FAULT in kinds:
-        return "the disk of the run's host has failed, and the run is queued again"
+        return "the disk of the run's host has failed or is full, and the run is queued again"
     if OUT_OF_TIME in kinds:
         return "the run has reached its time limit, and is queued again"
     return "the run has exited with a code that queues it again"
