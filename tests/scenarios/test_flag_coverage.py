@@ -166,6 +166,10 @@ NAMED: Final = {
 ),
     "cli/runs/test_run_on_terminal.py::test_the_last_line_fetches_a_forgotten_output": "job outputs -new, outputs -new",
     "cli/runs/test_run_on_terminal.py::test_items_share_their_files_on_request": "run -reuse",
+    "cli/commands/test_wait.py::test_four_commands_print_one_record": "wait -json, run -json",
+    "cli/commands/test_wait.py::test_a_timeout_leaves_the_run_going_and_a_stop_is_no_failure_of_the_program": (
+        "wait -timeout"
+    ),
     "sdk/test_streams.py::test_other_kinds_of_input": "run -stdin",
     "serving/test_serve.py::test_releases_keep_their_url_and_each_has_its_own_code_secret_and_model": (
         "serve -name -port -check -input -secret"

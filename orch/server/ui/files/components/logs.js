@@ -7,6 +7,7 @@ import { notify } from "../lib/state.js";
 export const TAIL_BYTES = 256 * 1024;
 export const MAX_LINES = 3000;
 const MAX_LINE_LENGTH = 10000;
+const CUT = "[cut: download the log for the whole line]";
 export const REDRAW_MS = 200;
 // biome-ignore lint/suspicious/noControlCharactersInRegex: terminal escape sequences start with ESC
 const ESCAPE = /\x1b\[([0-9;?]*)([A-Za-z])/g;
@@ -16,7 +17,8 @@ let lineCount = 0;
 
 /** A line's plain text, and its element with ANSI colours. A carriage return restarts the line, as in a progress bar. */
 export function parseLine(raw, rank) {
-  const line = raw.replace(/\r+$/, "").split("\r").at(-1).slice(0, MAX_LINE_LENGTH);
+  const whole = raw.replace(/\r+$/, "").split("\r").at(-1);
+  const line = whole.length > MAX_LINE_LENGTH ? `${whole.slice(0, MAX_LINE_LENGTH)} ${CUT}` : whole;
   const pieces = line.split(ESCAPE);
   const lacksRank = rank !== undefined && !line.startsWith("[rank "); // a run prefixes its lines itself
   const spans = [lacksRank && html`<b class=${RANK_COLOURS[rank % RANK_COLOURS.length]}>[${rank}] </b>`, pieces[0]];
@@ -35,7 +37,9 @@ export function lineSplitter() {
   let partial = "";
   return (text) => {
     const parts = (partial + text).split("\n");
-    partial = parts.pop().slice(-MAX_LINE_LENGTH);
+    partial = parts.pop();
+    // The end stays, because a progress bar redraws one line for ever.
+    if (partial.length > MAX_LINE_LENGTH) partial = `${CUT} ${partial.slice(CUT.length + 1 - MAX_LINE_LENGTH)}`;
     return [parts, partial];
   };
 }

@@ -38,6 +38,9 @@ export const apiUrl = (path, params) => withParams(`/v1/${path}`, withHistory(pa
 
 /** The response, whose body has not been read. `accept` lists error statuses that carry a normal body. */
 export async function send(method, url, { body, signal, secret = token(), accept = [] } = {}) {
+  // fetch would reject such a header before any request, with the error of a lost connection.
+  if (/[^ -~]/.test(secret))
+    throw new ApiError(400, "The token is malformed: paste it without quotation marks or other characters.");
   const headers = secret ? { "X-Nomad-Token": secret } : {};
   const signals = [signal, method === "GET" && leaving.signal].filter(Boolean);
   let response;

@@ -1,9 +1,11 @@
 // The editor's unsubmitted text. A draft lasts until it is run or discarded, the user signs out, or the tab closes.
-import { param } from "./state.js";
+import { app, param } from "./state.js";
 
 const PREFIX = "orch.draft ";
 
-export const draftKey = (job) => PREFIX + JSON.stringify([param("region"), job?.Namespace, job?.ID]);
+/** A draft belongs to the token that typed it, because a job file may hold secrets. */
+export const draftKey = (job) =>
+  PREFIX + JSON.stringify([app.session.Token?.AccessorID, param("region"), job?.Namespace, job?.ID]);
 export const loadDraft = (key) => JSON.parse(sessionStorage.getItem(key));
 export const dropDraft = (key) => sessionStorage.removeItem(key);
 export const dropDrafts = () =>

@@ -32,7 +32,8 @@ const isLive = (alloc) => ["pending", "running", "unknown"].includes(alloc.Clien
 export const Allocations = () =>
   html`<${Header} title="Allocations"><${NamespaceSelect} /><//><${AllocationList} namespace=${listedNamespace()} />`;
 
-function Actions({ alloc }) {
+/** On the page of a `task`, Restart and Signal are for that task. */
+function Actions({ alloc, task: shown }) {
   const running = tasksOf(alloc)
     .filter((task) => task.State === "running")
     .map((task) => task.Name);
@@ -42,17 +43,23 @@ function Actions({ alloc }) {
   const ask = async (path, body, message) => (
     await put(path, { namespace: alloc.Namespace, if_match: alloc.AllocModifyIndex }, body), message
   );
+  const chosen = running.includes(shown) ? shown : undefined;
   const restart = () => ({
-    title: `Restart ${alloc.Name}?`,
+    title: `Restart ${chosen ? `the task ${chosen} of ` : ""}${alloc.Name}?`,
     subject,
-    effect: `This restarts ${count(running.length, "task")} in place on ${alloc.NodeName}.`,
-    run: () => ask(`client/allocation/${alloc.ID}/restart`, {}, "Restarted the allocation."),
+    effect: `This restarts ${count(chosen ? 1 : running.length, "task")} in place on ${alloc.NodeName}.`,
+    run: () =>
+      ask(
+        `client/allocation/${alloc.ID}/restart`,
+        { TaskName: chosen },
+        `Restarted the ${chosen ? "task" : "allocation"}.`,
+      ),
   });
   const signal = () => ({
     title: `Send a signal to ${alloc.Name}?`,
     subject,
     fields: [
-      { name: "Task", label: "Task", options: running, value: running[0] },
+      { name: "Task", label: "Task", options: running, value: chosen ?? running[0] },
       { name: "Signal", label: "Signal", options: SIGNALS, value: SIGNALS[0] },
     ],
     effect: (values) => `This sends ${values.Signal} to 1 task.`,
@@ -178,7 +185,7 @@ export function Allocation({ id, task, tab, path }) {
   const trail = health && html`${jobLink(health.JobID, health.Namespace)} / allocation ${short(id)}`;
   return html`
     <${Header} title=${health?.Name ?? `Allocation ${short(id)}`} status=${health?.Status} trail=${trail}>
-      ${alloc && isLive(alloc) && html`<${Actions} alloc=${alloc} />`}
+      ${alloc && isLive(alloc) && html`<${Actions} alloc=${alloc} task=${task} />`}
     <//>
     <${Load} from=${health ? full : summary} missing="Allocation not found. It may have been garbage-collected, or the token may not read it.">${() => html`
       ${toneOf(health.Status) === "bad" && html`<p class="callout bad">${health.Task && `Task ${health.Task}: `}${rounded(health.Cause)}</p>`}

@@ -78,11 +78,17 @@ function Squares({ name, nodes, cell, resource, marked, selected, onSelect }) {
 
 const meter = (nodes, name, unit) =>
   html`<${Meter} value=${sum(nodes.map((node) => node[`${name}Reserved`]))} total=${sum(nodes.map((node) => node[name]))} unit=${unit} />`;
-const largestFree = (nodes, name) =>
-  nodes.reduce(
-    (most, node) => (node.Status === "ready" ? Math.max(most, node[name] - node[`${name}Reserved`]) : most),
-    0,
-  );
+const free = (node, name) => node[name] - node[`${name}Reserved`];
+
+/** What is free on the ready node with the most free GPUs, then memory, then cores. */
+function mostFree(nodes) {
+  const ready = nodes.filter((node) => node.Status === "ready");
+  if (!ready.length) return "";
+  const lead = (node, other) =>
+    ["GPUs", "Memory", "Cores"].map((name) => free(node, name) - free(other, name)).find(Boolean);
+  const node = ready.reduce((best, other) => (lead(other, best) > 0 ? other : best));
+  return `${cores(free(node, "Cores"))}, ${mib(free(node, "Memory"))}, ${count(free(node, "GPUs"), "GPU")}`;
+}
 
 function Maps({ data }) {
   const [selected, setSelected] = useState("");
@@ -103,8 +109,7 @@ function Maps({ data }) {
       "CPU reserved": (row) => meter(row.up, "Cores", cores),
       "Memory reserved": (row) => meter(row.up, "Memory", mib),
       "GPUs reserved": (row) => meter(row.up, "GPUs"),
-      "Most free on one node": ({ up }) =>
-        `${cores(largestFree(up, "Cores"))}, ${mib(largestFree(up, "Memory"))}, ${count(largestFree(up, "GPUs"), "GPU")}`,
+      "Most free on one node": ({ up }) => mostFree(up),
     }} />`;
     return { nodes, groups, totals };
   }, [data, grouping]);

@@ -39,10 +39,11 @@ function Stop({ job, health }) {
 }
 
 function Purge({ job, health }) {
+  const stored = job.Type.endsWith("batch") ? ", logs, outputs, checkpoints and results" : " and logs";
   const dialog = () => ({
     title: `Purge ${job.ID}?`,
     subject: subjectOf(job),
-    effect: `This deletes the job with all its versions, and stops ${footprint(health)}. It cannot be undone.`,
+    effect: `This deletes the job with all its versions${stored}, and stops ${footprint(health)}. It cannot be undone.`,
     typed: () => job.ID,
     async run() {
       await remove(pathOf(job), { ...checked(job), purge: "true" });

@@ -54,7 +54,7 @@ function resources(group) {
 }
 
 function Summary({ job, health, isCollected }) {
-  const { cause, link } = evidence(health);
+  const { cause, link, tone = toneOf(health.Status) } = evidence(health);
   const run = useRun(job, health);
   const exception = useException(health);
   const hasCalls = callsOf(job) > 0 && !job.Orch?.Gang && isCollected !== undefined;
@@ -64,10 +64,11 @@ function Summary({ job, health, isCollected }) {
     !job.Type.startsWith("sys") &&
     !job.Stop &&
     !callsOf(job) &&
+    !(job.Type === "batch" && job.Orch?.Run) &&
     !(job.Type === "batch" && job.Status === "dead");
   return html`
     ${health.IsRun && html`<${RunHead} job=${job} health=${health} run=${run} />`}
-    ${cause && !(isDeploying && isAboutDeployment(health)) && html`<p class="callout ${toneOf(health.Status)}">${exception ? html`<b class="exception">${exception}</b>` : rounded(cause)} ${link}</p>`}
+    ${cause && !(isDeploying && isAboutDeployment(health)) && html`<p class="callout ${tone}">${exception ? html`<b class="exception">${exception}</b>` : rounded(cause)} ${link}</p>`}
     ${hasCalls && html`<${Calls} key="${job.Version} ${isCollected}" job=${job} health=${health} isCollected=${isCollected} failures=${run.data?.Calls} />`}
     ${job.Orch?.Endpoint ? html`<${Endpoint} job=${job} />` : health.IsRun && html`<${RunDetails} job=${job} run=${run} />`}
     ${(health.IsRun || job.Orch?.Endpoint) && html`<h2>Job</h2>`}

@@ -38,7 +38,8 @@ export function evidence(job) {
       link: html`<a href=${jobHref(job.ID, job.Namespace, "", { view: "explain" })}>Explain</a>`,
     };
   }
-  if (!isAboutDeployment(job)) return { cause: ["failed", "unknown"].includes(job.Status) ? job.Outcome?.Message : "" };
+  if (job.Outcome) return { cause: ["failed", "unknown"].includes(job.Status) ? job.Outcome.Message : "" };
+  if (!isAboutDeployment(job)) return { cause: job.Cause, tone: job.Status === "failed" ? "bad" : "warn" };
   const link = html`<a href=${jobHref(job.ID, job.Namespace, "deployments")}>Deployment</a>`;
   const description =
     job.Status === "needs promotion"
