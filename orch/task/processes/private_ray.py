@@ -22,7 +22,8 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from .. import environment
-from ..node_api import get, put, request_if_present
+from ..node_api import get, put
+from .certificates import fetch_certificate
 from .children import POLL_SECONDS, run_all
 
 LOOPBACK = "127.0.0.1"
@@ -33,8 +34,6 @@ MIN_OBJECT_STORE = 80 << 20
 GANG_VARIABLES = ("RANK", "WORLD_SIZE", "MASTER_", "NODE_RANK", "LOCAL_RANK", "LOCAL_WORLD_SIZE", "PET_", "JAX_COORD")
 """Prefixes of the variables that would make each Ray worker take itself for a rank."""
 QUIET = {"RAY_USAGE_STATS_ENABLED": "0", "RAY_USAGE_STATS_REPORT_URL": "off"}
-TLS_FILES = {"RAY_TLS_CA_CERT": "CA", "RAY_TLS_SERVER_CERT": "Certificate", "RAY_TLS_SERVER_KEY": "Key"}
-"""Ray's variable for each field of the servers' response."""
 _VERSIONS = "import importlib.metadata as m, platform; print('Ray', m.version('ray'), 'on', platform.python_version())"
 
 
@@ -86,14 +85,12 @@ def reserved_port() -> Iterator[int]:
 
 def _use_tls(token: str, host: str) -> bool:
     """Set Ray's variables for this node's certificate. False during an upgrade from servers that issue none."""
-    body = json.dumps({"Token": token, "Address": host}).encode()
-    response = request_if_present("PUT", "/v1/runs/ray-certificate", body)
-    if response is None:
+    files = fetch_certificate(token, host)
+    if files is None:
         return False
-    for variable, field in TLS_FILES.items():
-        descriptor, os.environ[variable] = tempfile.mkstemp(".pem", "ray-", os.environ["NOMAD_SECRETS_DIR"])
-        with open(descriptor, "w") as file:
-            file.write(json.loads(response)[field])
+    os.environ["RAY_TLS_CA_CERT"] = files["ca"]
+    os.environ["RAY_TLS_SERVER_CERT"] = files["certificate"]
+    os.environ["RAY_TLS_SERVER_KEY"] = files["key"]
     os.environ["RAY_USE_TLS"] = "1"
     return True
 

@@ -11,6 +11,7 @@ calls of `srun`. Running the script on every member would need no connections, b
 - `srun.py`          runs a step
 - `tasks.py`         the processes of a step on one node
 - `peers.py`         the connections between the first node and the others
+- `tls.py`           encrypts and authenticates those connections
 - `shared_files.py`  copies the working directory's changes at the start and the end of a step
 - `commands.py`      the programs on the script's `PATH`
 

@@ -70,13 +70,15 @@ def run_batch(command: Sequence[str]) -> int:
     own = {name: value for name, value in os.environ.items() if name not in RANK_VARIABLES and name[:4] != "PET_"}
     if rank:
         return peers.Member(own, plan["gpus"]).serve(rank)
+    certificate = peers.own_certificate(0) if count > 1 else None
     nodes = peers.find_nodes(count)
-    holds = [peers.connect(node, None) for node in nodes[1:]]
+    holds = [peers.connect(node, certificate, None) for node in nodes[1:]] if certificate else []
     status = os.fstat(0)
     job: Job = {
         "plan": plan,
         "command": os.path.abspath(next((word for word in command[:3][::-1] if os.path.isfile(word)), command[0])),
         "nodes": nodes,
+        "certificate": certificate,
         "digests": {name: digest(value) for name, value in own.items()},
         "paths": {**{name: own.get(name, "") for name in peers.OWN_VARIABLES}, "real": os.path.realpath(local)},
         "input": [status.st_dev, status.st_ino],

@@ -8,6 +8,8 @@ import os
 from collections.abc import Sequence
 from typing import TypedDict
 
+from ..processes.certificates import CertificateFiles
+
 STATE = "ORCH_SLURM_STATE"
 """The variable that names the directory with `JOB_FILE`, `FAILURE_FILE` and the locks of the steps."""
 JOB_FILE = "job.json"
@@ -41,11 +43,10 @@ class SlurmPlan(TypedDict):
 
 
 class Node(TypedDict):
-    """`port` and `token` lead to a member other than the first."""
+    """The first node listens on no port."""
 
     address: str
     port: int
-    token: str
 
 
 class Job(TypedDict):
@@ -54,6 +55,8 @@ class Job(TypedDict):
     plan: SlurmPlan
     command: str
     nodes: list[Node]
+    certificate: CertificateFiles | None
+    """None for a job with one node."""
     digests: dict[str, str]
     """Of the variables before the script. Other nodes get only those that differ, and no file has the run's secrets."""
     paths: dict[str, str]

@@ -1,7 +1,8 @@
 """The connections between the first node of a Slurm script and the other members of its gang.
 
-Each other member listens on a port, and stores the port and a token in a private blob. The first node keeps one
-connection to each member for as long as the script runs, and `srun` opens one for each step:
+The first node stores a token in a private blob, and each node gets a certificate for that token. Each other member then
+listens on a port, which it stores in a blob too. The first node keeps one connection to each member for as long as the
+script runs, and `srun` opens one for each step. All connections have mutual TLS.
 
     srun                         member
     REQUEST                  ->
@@ -13,12 +14,13 @@ connection to each member for as long as the script runs, and `srun` opens one f
 
 from __future__ import annotations
 
-import hmac
+import io
 import json
 import os
 import queue
 import secrets
 import socket
+import ssl
 import struct
 import subprocess
 import sys
@@ -30,15 +32,16 @@ from typing import IO, Any, TypedDict
 
 from .. import node_api
 from ..environment import PORT_LABEL
+from ..processes.certificates import CertificateFiles, fetch_certificate
 from ..processes.standard_input import poll_seconds
 from . import shared_files
 from .job import Node
 from .tasks import SIGKILL, STDERR, Task, Tasks, feed, gpu_masks, on_signals
+from .tls import TlsStream, context_of
 
 HEADER = struct.Struct(">cIQ")
 """A frame's kind, a number such as a rank or a signal, and the size of its data."""
 DOCUMENT, INPUT, SIGNAL, OUTPUT, ERROR_OUTPUT, FAILED, EXIT = b"D", b"I", b"S", b"1", b"2", b"F", b"X"
-TOKEN_BYTES = 64
 CONNECT_SECONDS = 60.0
 OWN_VARIABLES = ("NOMAD_TASK_DIR", "PATH", "PYTHONPATH", "HOME")
 """Their values on the first node are replaced by a member's own, wherever they occur in what the script has set."""
@@ -59,12 +62,10 @@ class Request(TypedDict):
 class Channel:
     """Frames on a connection. Any thread may send. All methods raise OSError."""
 
-    def __init__(self, connection: socket.socket) -> None:
-        connection.settimeout(None)
-        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.connection = connection
-        self.reader: IO[bytes] = connection.makefile("rb")
-        self._writer: IO[bytes] = connection.makefile("wb")
+    def __init__(self, stream: TlsStream) -> None:
+        self._stream = stream
+        self.reader: IO[bytes] = io.BufferedReader(stream)
+        self._writer: IO[bytes] = io.BufferedWriter(stream)
         self._lock = threading.RLock()
 
     def send(self, kind: bytes, number: int = 0, data: bytes = b"") -> None:
@@ -91,11 +92,7 @@ class Channel:
             shared_files.write_contents(shared_files.top(), changed, self._writer)
 
     def close(self) -> None:
-        with suppress(OSError):
-            self.connection.shutdown(socket.SHUT_RDWR)
-        for end in (self.reader, self._writer, self.connection):
-            with suppress(OSError):
-                end.close()
+        self._stream.disconnect()
 
 
 def own_address() -> str:
@@ -106,24 +103,40 @@ def _blob_of(rank: int) -> str:
     return f"private-slurm-{os.environ['ORCH_GANG_ATTEMPT']}-{os.environ['MASTER_PORT']}-{rank}"
 
 
-def connect(node: Node, request: Request | None) -> Channel:
+def _await_blob(rank: int) -> bytes:
+    """The member may still be installing packages."""
+    since = time.monotonic()
+    while (blob := node_api.find(_blob_of(rank))) is None:
+        time.sleep(poll_seconds(since))
+    return blob
+
+
+def own_certificate(rank: int) -> CertificateFiles:
+    """Call this once on each node of a gang. Exits if the servers issue no certificates."""
+    token = _await_blob(0).decode() if rank else secrets.token_hex(32)
+    files = fetch_certificate(token, own_address())
+    if files is None:
+        sys.exit(
+            "a Slurm script with several nodes needs certificates for srun, which the servers issue only after "
+            "`orch operator upgrade finalize`"
+        )
+    if not rank:
+        node_api.put(_blob_of(0), token.encode())
+    return files
+
+
+def connect(node: Node, certificate: CertificateFiles, request: Request | None) -> Channel:
     """Without a request, the member lives for as long as the connection. Raises: OSError."""
+    context = context_of(certificate, is_server=False)
     connection = socket.create_connection((node["address"], node["port"]), CONNECT_SECONDS)
-    connection.sendall(node["token"].encode())
-    channel = Channel(connection)
+    channel = Channel(TlsStream(connection, context, node["address"]))
     channel.send_document(request)
     return channel
 
 
 def find_nodes(count: int) -> list[Node]:
-    """Waits until all other members are ready, which may still be installing packages."""
-    nodes: list[Node] = [{"address": own_address(), "port": 0, "token": ""}]
-    since = time.monotonic()
-    for rank in range(1, count):
-        while (blob := node_api.find(_blob_of(rank))) is None:
-            time.sleep(poll_seconds(since))
-        nodes.append(json.loads(blob))
-    return nodes
+    """Waits until all other members are ready."""
+    return [{"address": own_address(), "port": 0}, *(json.loads(_await_blob(rank)) for rank in range(1, count))]
 
 
 def start_tasks(
@@ -162,7 +175,6 @@ class Member:
     def __init__(self, environment: Mapping[str, str], gpus: int) -> None:
         self._environment = environment
         self._gpus = gpus
-        self._token = secrets.token_hex(TOKEN_BYTES // 2)
         self._root = shared_files.top()
         self._uploaded = shared_files.listing(self._root)
         self._known = dict(self._uploaded)
@@ -175,12 +187,13 @@ class Member:
 
     def serve(self, rank: int) -> int:
         """Run steps until the script has ended. Returns the exit code; that of the run is the script's."""
+        context = context_of(own_certificate(rank), is_server=True)
         on_signals(self._note_signal)
         address = own_address()
         listener = socket.create_server((address, 0), family=socket.AF_INET6 if ":" in address else socket.AF_INET)
-        node: Node = {"address": address, "port": listener.getsockname()[1], "token": self._token}
+        node: Node = {"address": address, "port": listener.getsockname()[1]}
         node_api.put(_blob_of(rank), json.dumps(node).encode())
-        threading.Thread(target=self._accept, args=(listener,), daemon=True).start()
+        threading.Thread(target=self._accept, args=(listener, context), daemon=True).start()
         self._is_over.wait()
         for tasks in tuple(self._running):
             tasks.signal(SIGKILL)
@@ -202,17 +215,17 @@ class Member:
                 if stamp and stamp == shared_files.stamp_of(f"{self._root}/{path}"):
                     shared_files.remove(f"{self._root}/{path}")
 
-    def _accept(self, listener: socket.socket) -> None:
+    def _accept(self, listener: socket.socket, context: ssl.SSLContext) -> None:
         while True:
-            threading.Thread(target=self._handle, args=(listener.accept()[0],), daemon=True).start()
+            threading.Thread(target=self._handle, args=(listener.accept()[0], context), daemon=True).start()
 
-    def _handle(self, connection: socket.socket) -> None:
-        channel = Channel(connection)
+    def _handle(self, connection: socket.socket, context: ssl.SSLContext) -> None:
+        connection.settimeout(CONNECT_SECONDS)
         try:
-            connection.settimeout(CONNECT_SECONDS)
-            if not hmac.compare_digest(channel.reader.read(TOKEN_BYTES), self._token.encode()):
-                return
-            connection.settimeout(None)
+            channel = Channel(TlsStream(connection, context, None))
+        except OSError:  # no member of this gang
+            return
+        try:
             if request := channel.receive_document():
                 self._run_step(channel, request)
                 return
@@ -291,7 +304,7 @@ def _follow_srun(channel: Channel, tasks: Tasks, inputs: Sequence[IO[bytes]]) ->
     def write_input() -> None:
         while data := parts.get():
             feed(inputs, data)
-            with suppress(OSError, ValueError):
+            with suppress(OSError):
                 channel.send(INPUT)  # asks for the next part
         feed(inputs, b"")
 

@@ -226,12 +226,14 @@ class _Step:
     def _start_remote(self, requests: Mapping[int, Request]) -> list[threading.Thread]:
         if not requests:
             return []
+        certificate = self._job["certificate"]
+        assert certificate is not None
         with open(f"{os.environ[STATE]}/{BASELINE_FILE}", "rb") as file:
             uploaded = json.load(file)
         files = shared_files.listing(shared_files.top())
         followers = []
         for node, request in requests.items():
-            channel = peers.connect(self._job["nodes"][node], request)
+            channel = peers.connect(self._job["nodes"][node], certificate, request)
             known = channel.receive_document()
             differing = shared_files.changes(known, files).items()
             # An uploaded file has another time on each node.
