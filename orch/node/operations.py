@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from orch.common.interfaces import ExecSession, TaskUsage
 from orch.common.platform import disk
 from orch.common.workers import containing, faults
+from orch.core.operations.sizes import check_size
 from orch.model.encoding.codec import to_json
 from orch.model.errors import DriverError, Forbidden, NotFound, OrchError, SystemFailure, UserError
 from orch.model.options.drivers import NO_REMOTE_EXEC
@@ -263,6 +264,8 @@ class Operations:
             raise UserError("set Meta in the body")
         if "" in changes:
             raise UserError("a metadata key is empty")
+        merged = {**self._runtime.meta.dynamic, **changes}
+        check_size({key: value for key, value in merged.items() if value is not None}, "the node's dynamic Meta")
         self._runtime.meta.change(changes)
         return self.metadata()
 

@@ -19,7 +19,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 DISK = 400
 """In MiB: four log segments, including the spare segment, and space for the state."""
-LARGE = "x" * (4 << 20)
+LARGE = "x" * 260_000
 LOG_LEFT = 128 << 20
 """The most bytes that a log can take after its disk fills up: its last segment and the spare segment."""
 

@@ -18,6 +18,7 @@ from orch.model.jobs.history import ScalingEvent
 from orch.model.jobs.job import SYSBATCH, SYSTEM, Job, TaskGroup
 from orch.model.jobs.releases import releases_of
 from orch.model.responses.write_responses import JobRegisterResponse
+from orch.model.runs.kinds import has_items, has_result
 from orch.model.scheduling import evaluation as words
 from orch.model.spec.intake.policy import admitted
 
@@ -110,7 +111,11 @@ def _event_of(job: Job, group: TaskGroup, event: ScalingEvent) -> ScalingEventRe
 
 
 def _check_count(snapshot: Snapshot, job: Job, group: TaskGroup, count: int) -> None:
-    """Raises: BadRequest when the count is outside the scaling policy, or an active deployment cannot follow."""
+    """Raises: BadRequest for a single run, a count outside the scaling policy, or a deployment that cannot follow."""
+    if has_result(job) and not has_items(job):
+        raise BadRequest(
+            f'job "{job.id}" runs its program once, so it cannot be scaled: stop the run, or start a map or an array'
+        )
     policy = group.scaling
     if policy is not None and policy.max >= 0 and count > policy.max:
         raise BadRequest(f"count {count} is above the scaling policy's max of {policy.max}")

@@ -30,6 +30,7 @@ from typing import Any, Final, TypeAlias, get_type_hints, is_typeddict
 from aiohttp import web
 
 from orch.core.operations.base import Operation, R
+from orch.core.operations.sizes import check_size
 from orch.core.state.snapshot import Snapshot
 from orch.model.errors import BadRequest, Forbidden, PreconditionFailed, UserError
 from orch.model.record import Record
@@ -197,6 +198,7 @@ async def ask(server: Server, request: Operation[R]) -> R:
 
     Raises: BadRequest, Forbidden and PreconditionFailed unchanged; any other rejection has status 500, as in Nomad.
     """
+    check_size(request)
     try:
         return await server.execute(request, request_id=name_of(request.NAME))
     except BadRequest, Forbidden, PreconditionFailed:

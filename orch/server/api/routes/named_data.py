@@ -12,6 +12,7 @@ import msgspec
 
 from orch.core.operations.base import Operation, R
 from orch.core.operations.named_data import CreateDataVersion, DeleteData, NoteData, ShareData, TagData
+from orch.core.operations.sizes import check_size
 from orch.core.run_data.manifest_pages import read_pages
 from orch.core.state.rows.steps import in_steps
 from orch.core.state.run_data import explanations, named_data, stored
@@ -75,6 +76,7 @@ async def newest_state(server: Server) -> Snapshot:
 
 async def _execute(server: Server, request: Operation[R]) -> R:
     """Unlike `routes.ask`, a rejection keeps its status."""
+    check_size(request)
     return await server.execute(request, request_id=name_of(request.NAME))
 
 

@@ -12,6 +12,7 @@ import msgspec
 from orch.common.protocols import to_server
 from orch.core.acl.principals import is_on
 from orch.core.operations.endpoints import CreateEndpointToken, RevokeEndpointToken, find_endpoint
+from orch.core.operations.sizes import check_size
 from orch.model.errors import BadRequest, OrchError
 from orch.model.record import Record
 from orch.model.serving.endpoint_load import EndpointQuery, EndpointStatus, EndpointTokenInfo, IngressInfo
@@ -118,6 +119,7 @@ async def list_endpoint_tokens(server: Server, query: Query) -> Any:
 
 
 async def _change_token(server: Server, request: CreateEndpointToken | RevokeEndpointToken) -> Any:
+    check_size(request)
     index = (await server.execute(request, request_id=name_of(request.NAME)))["Index"]
     return msgspec.to_builtins(EndpointTokenResponse(index, await _sync(server, index)))
 
