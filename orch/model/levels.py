@@ -19,6 +19,10 @@ FIRST_LEVEL: Final = 4
 """The level of a stored state that names no level."""
 TLS_LEVEL: Final = 7
 """From this level on, all hosts can encrypt Ray's traffic and that of relays."""
+EXCEPTIONS_LEVEL: Final = 7
+"""From this level on, the servers store the exceptions that tasks and calls report."""
+CANCELLED_RANGES_LEVEL: Final = 7
+"""From this level on, a call log has one record for a range of cancelled items."""
 ADDED: Final[frozenset[str]] = frozenset(
     {
         "ClusterIdentity.tls_index",
@@ -28,6 +32,7 @@ ADDED: Final[frozenset[str]] = frozenset(
         "JobOptions.run",
         "JobOptions.rerun",
         "LogTail.files",
+        "TaskState.exception",
     }
 )
 """What the newest level adds to the level before: commands as `Class`, and stored fields as `Class.attribute`."""

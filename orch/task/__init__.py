@@ -17,5 +17,6 @@ Likewise, a run whose packages are in the node's cache imports nothing that only
 - `items/`      arrays
 - `slurm/`      what a Slurm script expects of its job
 
+`exception_report.py` tells the node what has ended the run's Python.
 `user_text.py` is here because tasks read requirements files. All of orch decodes users' files with it.
 """

@@ -38,6 +38,17 @@ def main() -> int:
     if sys.argv[1] not in ("run", "calls"):
         return int(importlib.import_module(f"{PACKAGE}.launch").start(json.loads(sys.argv[1]), local))
     package.__path__ = [here + ARCHIVE, here]
+    report = importlib.import_module(f"{PACKAGE}.exception_report")
+    if sys.argv[1] == "run":
+        report.take(report.task_file())  # that of the attempt before
+    try:
+        return _start_run(local)
+    except BaseException as error:
+        report.write(report.task_file(), report.summary(error))
+        raise
+
+
+def _start_run(local: str) -> int:
     with open(f"{local}/{PLAN}", "rb") as file:
         plan = json.load(file)
     if sys.argv[1] == "calls":

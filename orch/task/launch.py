@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import sys
 
-from . import environment, repository
+from . import environment, exception_report, repository
 from .late_variables import LateVariables
 
 TYPE_CHECKING = False
@@ -45,6 +45,7 @@ def start(plan: Plan, local: str, *, is_run: bool = False) -> int:
     if "saving" in plan:
         paths = [os.environ.get("PYTHONPATH"), f"{local}/{plan['saving']}"]
         os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, paths))
+        os.environ[exception_report.VARIABLE] = f"{local}/{exception_report.FILE}"
     is_gang = bool(plan.get("nodes") or plan.get("ray"))
     environment.limit_threads(_processes(plan, is_gang=is_gang))
     if "directory" in plan:

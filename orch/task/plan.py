@@ -22,7 +22,7 @@ class Plan(TypedDict, total=False):
     slurm: SlurmPlan
     """The script or the command is a batch script of Slurm."""
     saving: str
-    """The directory with a module `orch` that can only declare a save."""
+    """The directory with a module `orch` that can only declare a save, and with the run's `sitecustomize`."""
     calls: int
     workers: int
     paths: Sequence[str]

@@ -203,7 +203,7 @@ def test_a_placement_failure_is_explained_and_exits_with_code_2(run: Run, tmp_pa
 
 def test_the_overview_names_failures(run: Run, tmp_path: Path) -> None:
     run("job", "run", "-wait", job_file(tmp_path, "broken", "exit 9", type="batch"))
-    assert "Exit Code: 9" in run("overview").out
+    assert "exited with code 9" in run("overview").out
 
 
 def test_a_debug_bundle_holds_events_but_no_job_files(run: Run, tmp_path: Path) -> None:

@@ -343,6 +343,6 @@ def test_a_wait_continues_after_a_temporary_error(
     (tmp_path / "job.json").write_text(json.dumps({"Job": {"ID": f"busy{status}", **batch(task("exit 3"))}}))
     waited = run("run", "-wait", str(tmp_path / "job.json"))
     assert (waited.code, "not now" in waited.err) == (3, True), waited
-    with pytest.raises(OrchError, match="Exit Code: 3"):
+    with pytest.raises(OrchError, match="exited with code 3"):
         JobHandle(Client(address), f"busy{status}").wait("complete", 30)
     assert len(seen) == 2

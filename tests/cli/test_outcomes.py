@@ -59,8 +59,8 @@ def test_a_crash_loop_is_in_the_overview_and_the_status(
     restart = 'restart {\n attempts = 1000\n delay = "100ms"\n interval = "1h"\n}'
     run("job", "run", "-detach", job(tmp_path, "o-loop", "exit 2", restart, "service"))
     wait_until(lambda: "crash loop: task main restarted" in run("overview").out, "the crash loop to be listed")
-    assert "Exit Code: 2" in run("overview").out
-    problem = r"\(crash loop\): restarted \d+ times; Exit Code: 2\n +orch alloc logs -stderr \w+ main\n"
+    assert "exited with code 2" in run("overview").out
+    problem = r"\(crash loop\): restarted \d+ times; exited with code 2\n +orch alloc logs -stderr \w+ main\n"
     assert re.search(problem, run("job", "status", "o-loop").out)
     assert re.search(rf"o-loop is degraded: \S+ {problem}", run("status").out)
     run("job", "stop", "-purge", "-detach", "o-loop")

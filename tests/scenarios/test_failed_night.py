@@ -87,7 +87,7 @@ async def follow_link(page: Page, token: str, link: str, bad: Alloc, failed: All
     await page.open(link)
     await page.fill("secret", token)
     await page.click("Sign in")
-    await page.see("failed", "Exit Code: 3")
+    await page.see("failed", "exited with code 3")
     await page.click("Logs", row=failed["ID"][:8])
     await page.see(LAST_WORDS)
     await page.open(link)

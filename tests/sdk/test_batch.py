@@ -83,7 +83,9 @@ def test_waiting_gang_and_failed_gang_report_the_reason(running):
     assert running.cluster.client.job("large")["Orch"]["Gang"]
     large.stop(purge=True)
     script = f'[ "$RANK" = 1 ] && echo broken >&2 && exit 7; {until_exists("/never")}'
-    with pytest.raises(OrchError, match=r"(?s)gang will not be restarted after doomed.g\[1\].*Exit Code: 7.*broken"):
+    with pytest.raises(
+        OrchError, match=r"(?s)gang will not be restarted after doomed.g\[1\].*exited with code 7.*broken"
+    ):
         running.cluster.submit(batch_job("doomed", script, count=2, gang=True)).wait("complete", TIMEOUT)
 
 

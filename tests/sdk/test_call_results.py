@@ -5,6 +5,7 @@ import io
 import itertools
 import os
 import pickle
+import random
 import re
 import sys
 import time
@@ -394,6 +395,29 @@ def test_a_wait_for_capacity_gives_its_reason_once(space, monkeypatch, caplog, s
     wait_until(lambda: job.state()["UnplacedEvalID"])
     list(itertools.islice(job._watch("running", 60, time.monotonic(), blocks=False), 3))
     assert caplog.text.count("job 'run' is waiting: nothing was placed yet") == warnings
+
+
+def test_millions_of_items_are_cancelled_as_ranges(space, tmp_path):
+    run = orch.run_command("true", array="0-3999999", cluster=space.cluster, working_dir=tmp_path)
+    job = JobHandle(space.client, run.id, space.name)
+    space.report(Outcome(call=5000, head=Head(5000, 0).encode()), job_id=job.id)
+    assert len(job.cancel_items("1-3999999")) == 3_999_998
+    assert job.cancel_items("0-3999999") == [0]
+    calls = space.client.get("/v1/runs/summary", job=job.id, namespace=space.name).data["Calls"]
+    assert [(group["Count"], group["Exception"]) for group in calls["Groups"]] == [(3_999_999, "cancelled")]
+    assert not calls.get("IsReading")
+    first = [item.index for item in itertools.islice(job._item_reader().finished(), 9000)]
+    assert first == [5000, *range(1, 5000), *range(5001, 9001)]
+
+
+def test_ranges_are_located_as_their_single_indexes_would_be():
+    draw = random.Random(1)
+    for _ in range(500):
+        wanted, *present = (range(draw.randrange(20), draw.randrange(60), draw.randint(1, 6)) for _ in range(4))
+        located = [
+            pair for part in item_cancel.locate(wanted, present) for pair in zip(part.calls, part.indexes, strict=True)
+        ]
+        assert located == [(call, index) for call, index in enumerate(itertools.chain(*present)) if index in wanted]
 
 
 def test_a_garbage_collected_job_gets_no_cancellation_and_no_retry(space):

@@ -94,7 +94,7 @@ def test_waiting_for_a_failed_job_raises_with_the_reason(address: str) -> None:
     task = {**TASK, "Config": {"command": "/bin/false"}, "RestartPolicy": {"Attempts": 0, "Mode": "fail"}}
     group = {"Name": "g", "Tasks": [task], "ReschedulePolicy": {"Attempts": 0, "Unlimited": False}}
     job = orch.connect(address).submit({"ID": "sdk-bad", "Type": "batch", "TaskGroups": [group]})
-    with pytest.raises(orch.OrchError, match="Exit Code: 1"):
+    with pytest.raises(orch.OrchError, match="exited with code 1"):
         job.wait("complete", timeout=120)
 
 

@@ -26,14 +26,14 @@ def test_a_service_that_crashes_is_never_healthy(cluster):
     with pytest.raises(orch.OrchError):
         job.wait("healthy", timeout=1)
     wait_until(lambda: any(alloc["ClientStatus"] == "failed" for alloc in job.allocations()), "the crash")
-    with pytest.raises(orch.OrchError, match=r"(?s)Exit Code: 3.*no config"):
+    with pytest.raises(orch.OrchError, match=r"(?s)exited with code 3.*no config"):
         job.wait("healthy", timeout=3)
     job.stop(purge=True)
 
 
 def test_one_failed_allocation_ends_the_wait_while_others_run(cluster):
     job = cluster.submit(shell("half", "[ $NOMAD_ALLOC_INDEX = 0 ] && exec sleep 600; echo oops >&2; exit 2", count=2))
-    with pytest.raises(orch.OrchError, match=r"(?s)half.g\[1\] will not be rescheduled.*Exit Code: 2.*oops"):
+    with pytest.raises(orch.OrchError, match=r"(?s)half.g\[1\] will not be rescheduled.*exited with code 2.*oops"):
         job.wait("complete", timeout=120)
     job.stop()
     with pytest.raises(orch.OrchError, match="it was stopped"):

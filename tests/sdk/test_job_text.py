@@ -26,7 +26,7 @@ def test_a_failure_has_its_reason_once_and_the_end_of_stderr(node_space):
         job.wait("complete", 60)
     alloc = job.allocations()[0]["ID"][:8]
     assert str(caught.value).endswith(f"\nstderr of task 'main' in allocation {alloc}:\nno GPU")
-    assert str(caught.value).count("Exit Code: 3") == 1
+    assert str(caught.value).count("exited with code 3") == 1
     assert repr(job).split() == ["<job", "a<b:", "dead>", alloc, "a<b.g[0]", "failed", "on", "n1"]
     assert job._repr_html_().startswith("<b>a&lt;b</b>: dead<table>")
     assert f"<tr><td>{alloc}</td><td>a&lt;b.g[0]</td><td>n1</td><td>failed</td>" in job._repr_html_()
@@ -53,7 +53,7 @@ def test_a_timeout_shows_why_a_task_restarts(node_space):
     restart = {"RestartPolicy": {"Attempts": 1, "Mode": "fail", "Delay": HOUR, "Interval": 24 * HOUR}}
     job = node_space.register(script="echo no GPU >&2; exit 3", group=restart)
     wait_until(lambda: job.state()["Fault"])
-    with pytest.raises(Timeout, match=r"(?s)run\.g\[0\]: task 'main': Exit Code: 3.*\nno GPU$"):
+    with pytest.raises(Timeout, match=r"(?s)run\.g\[0\]: task 'main': exited with code 3.*\nno GPU$"):
         job.wait("complete", 0)
     node_space.stop(job)
 

@@ -230,9 +230,9 @@ def test_a_rollout_without_room_for_a_canary_gets_one_warning(follow, caplog, ca
 
 
 def test_a_replica_that_has_exited_is_shown_with_its_own_error(follow):
-    exited = TaskState(failed=True, events=(TaskEvent(type="Terminated", display_message="Exit Code: 3"),))
+    exited = TaskState(failed=True, events=(TaskEvent(type="Terminated", exit_code=3, display_message="Exit Code: 3"),))
     message, _ = follow(state(deployment("failed"), allocs=[replica(False, task_states={"main": exited})]))
-    assert message.splitlines()[1] == "replica replica1: task 'main': Exit Code: 3"
+    assert message.splitlines()[1] == "replica replica1: task 'main': exited with code 3"
 
 
 def test_a_release_that_fails_without_a_replica_has_the_deployments_reason(follow):

@@ -12,7 +12,7 @@ from orch.model.nodes.node import Node
 from orch.model.record import Record
 from orch.model.run_data.names import NodeCache
 from orch.model.run_data.stored import JobKey
-from orch.model.runs.calls import Exchange, Submission
+from orch.model.runs.calls import CancelledItems, Exchange, Submission
 from orch.model.scheduling.bundle import EvalBundle, NodeAllocs, ViewDelta
 from orch.model.scheduling.evaluation import Evaluation, Plan, PlanResult
 from orch.model.tenants.shares import Owner
@@ -387,6 +387,10 @@ class CallRequest(Record):
     submission: Submission | None = None
     call: int | None = None
     closes: bool = False
+    cancels: tuple[CancelledItems, ...] = ()
+    """A request to fail these items of an array, unless they have finished."""
+    takes_ranges: bool = False
+    """The reader wants cancelled items as ranges."""
 
 
 class LeaderStatus(Record):

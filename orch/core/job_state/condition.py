@@ -12,7 +12,7 @@ from orch.core.job_state.tally import Tally, is_sleeping
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.workloads.outcome import Outcome, shown_outcome
 from orch.model.allocs.alloc import PENDING, RUNNING, Allocation
-from orch.model.allocs.termination import Reason, Termination
+from orch.model.allocs.termination import Reason
 from orch.model.jobs.job import BATCH, DEAD, SYSBATCH, Job
 from orch.model.jobs.state import OF_OUTCOME, OWN_FAILURE, State, Verdict
 from orch.model.runs import stalls
@@ -142,28 +142,26 @@ def describe_stall(job: Job, members: Sequence[Allocation]) -> str:
     return f"{quiet}; `{stacks}` shows what the processes are doing"
 
 
-def cause_of(view: Snapshot, found: Condition, now: int) -> str:
-    """Why a job has failed, is broken or waits; empty for any other job."""
+def cause_of(view: Snapshot, found: Condition, now: int, *, with_exception: bool = False) -> str:
+    """Why a job has failed, is broken or waits; empty for any other job. An exception is for a reader of the logs."""
     job, outcome, tally = found.job, found.outcome, found.tally
     if outcome is not None:
         if found.state is not State.FAILED:
             return ""
-        return _plain_failure(outcome.failures[0].termination) if outcome.failures else outcome.message
+        culprit = view.alloc(outcome.failures[0].id) if outcome.failures else None
+        if culprit is None:
+            return outcome.message
+        return allocs.describe_end(culprit, outcome.failures[0].termination, with_exception=with_exception)
     is_queued = found.state in (State.QUEUED, State.CANNOT_FIT)
     if is_queued and (reason := hold_reason(view, job) or waiting_of(view, job).message):
         return reason
     if tally.stalled:
         return describe_stall(job, tally.stalled[0])
     if tally.broken:
-        return allocs.cause(tally.broken[0], now)[1]
-    if job.endpoint is not None and (release := release_state(view, job)).verdict is Verdict.FAILED:
+        return allocs.cause(tally.broken[0], now, with_exception=with_exception)[1]
+    release = None if job.endpoint is None else release_state(view, job, with_exception=with_exception)
+    if release is not None and release.verdict is Verdict.FAILED:
         return f"the release of version {release.version} has failed: {release.replica_cause or release.cause}"
     if found.deployment is not None and found.state is State.DEPLOYMENT_FAILED:
         return found.deployment.status_description
     return ""
-
-
-def _plain_failure(how: Termination) -> str:
-    if how.reason is Reason.TIME_LIMIT:
-        return "reached its time limit"
-    return f"exited with code {how.exit_code}" if how.message == f"Exit Code: {how.exit_code}" else how.message

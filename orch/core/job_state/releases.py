@@ -43,7 +43,9 @@ class ReleaseState(Record):
     """No further replica has fitted, so an old replica stops first."""
 
 
-def release_state(view: Snapshot, job: Job, submitted: Job | None = None) -> ReleaseState:
+def release_state(
+    view: Snapshot, job: Job, submitted: Job | None = None, *, with_exception: bool = False
+) -> ReleaseState:
     """The state of the release of the `submitted` version, or else of the latest release."""
     releases = _releases(view, job)
     named = (one for one in releases if submitted and one.includes(submitted.version, submitted.create_index))
@@ -56,6 +58,8 @@ def release_state(view: Snapshot, job: Job, submitted: Job | None = None) -> Rel
     ]
     deployment = max(own, key=attrgetter("create_index"), default=None)
     found = _judge(view, job, release, deployment, is_latest=release is latest)
+    if found.replica_cause and with_exception and (culprit := view.alloc(found.alloc_id)) is not None:
+        found = replace(found, replica_cause=last_error(culprit, with_exception=True) or found.replica_cause)
     if found.verdict is Verdict.READY and found.is_in_force:
         serving: JobRelease | None = releases[0]
     else:

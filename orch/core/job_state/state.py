@@ -64,20 +64,30 @@ class JobState(Record):
 
 
 def job_state(
-    view: Snapshot, job: Job, now: int, submission: Submission | None = None, tally: Tally | None = None
+    view: Snapshot,
+    job: Job,
+    now: int,
+    submission: Submission | None = None,
+    tally: Tally | None = None,
+    *,
+    with_exception: bool = False,
 ) -> JobState:
-    """With a `submission`, the goals and the release are those of the submitted version. `tally` saves the counting."""
+    """With a `submission`, the goals and the release are those of the submitted version. `tally` saves the counting.
+
+    An exception can hold data, so `with_exception` is only for a caller who may read the logs.
+    """
     condition = condition_of(view, job, tally or finish(tally_of(view, job, now)))
     goals = Goals(view, condition)
     outcome = condition.outcome
     attempts = [alloc for alloc in goals.allocs if alloc.job_version == job.version]
     submitted = submitted_version(view, job, submission) if submission else None
+    culprit = culprit_of(goals.slots, attempts)
     found = JobState(
         id=job.id,
         namespace=job.namespace,
         version=job.version,
         state=condition.state,
-        cause=cause_of(view, condition, now),
+        cause=cause_of(view, condition, now, with_exception=with_exception),
         reason=outcome.reason if outcome else None,
         exit_code=condition.exit_code,
         has_started=any(state.started_at for alloc in goals.allocs for state in alloc.task_states.values()),
@@ -87,14 +97,18 @@ def job_state(
         unplaced_eval_id=goals.unplaced.id if goals.unplaced else "",
         exhausted_quota=_exhausted_quota(goals.unplaced),
         slots=Counter(map(_status_of, goals.slots)),
-        fault=None if condition.state is State.SUCCEEDED else _fault_of(culprit_of(goals.slots, attempts)),
+        fault=None if condition.state is State.SUCCEEDED else _fault_of(culprit, with_exception),
         goals={goal.value: goals.state_of(goal) for goal in Goal},
-        release=release_state(view, job, submitted) if job.endpoint is not None else None,
+        release=release_state(view, job, submitted, with_exception=with_exception)
+        if job.endpoint is not None
+        else None,
     )
-    return found if submission is None else _as_submitted(found, view, job, submitted, submission)
+    return found if submission is None else _as_submitted(found, view, job, submitted, submission, with_exception)
 
 
-def _as_submitted(found: JobState, view: Snapshot, job: Job, submitted: Job | None, submission: Submission) -> JobState:
+def _as_submitted(
+    found: JobState, view: Snapshot, job: Job, submitted: Job | None, submission: Submission, with_exception: bool
+) -> JobState:
     """The record in which each goal is impossible that a later version has taken from the submission."""
     work = work_of(submitted) if submitted else submission.work
     found = replace(found, submitted_version=submitted.version if submitted else None, submitted_work=work)
@@ -112,7 +126,9 @@ def _as_submitted(found: JobState, view: Snapshot, job: Job, submitted: Job | No
     return replace(
         found,
         goals={**found.goals, **{goal.value: replaced for goal in lost}},
-        fault=_fault_of(culprit_of([alloc for alloc in attempts if not alloc.is_server_terminal], attempts)),
+        fault=_fault_of(
+            culprit_of([alloc for alloc in attempts if not alloc.is_server_terminal], attempts), with_exception
+        ),
     )
 
 
@@ -128,8 +144,8 @@ def _status_of(alloc: Allocation) -> str:
     return reason.value if reason and was_stopped else alloc.client_status
 
 
-def _fault_of(alloc: Allocation | None) -> Fault | None:
+def _fault_of(alloc: Allocation | None, with_exception: bool) -> Fault | None:
     if alloc is None:
         return None
     task = failing_task(alloc) or next(iter(alloc.task_states), "")
-    return Fault(alloc_id=alloc.id, name=alloc.name, task=task, error=last_error(alloc))
+    return Fault(alloc_id=alloc.id, name=alloc.name, task=task, error=last_error(alloc, with_exception=with_exception))

@@ -43,6 +43,8 @@ class ExitResult(msgspec.Struct, frozen=True, kw_only=True):
     """The task is a worker, and was killed during an item. The item loses an attempt, and the task does not."""
     cannot_publish: bool = False
     """The program has succeeded, but its files cannot become a version. No further attempt follows."""
+    exception: str = ""
+    """What a run's Python has reported as its end."""
 
     @property
     def is_successful(self) -> bool:

@@ -161,6 +161,7 @@ class TaskMachine:
     def exited(self, result: ExitResult, now: int) -> list[Effect]:
         """The task's process exited."""
         self.note(events.terminated(result), now)
+        self.state = replace(self.state, exception=result.exception)
         self._restarts.exited(result)
         self.deadline = None
         effects = self._decide(now)

@@ -21,7 +21,7 @@ from msgspec.structs import replace
 
 from orch.core.run_data.chunks import INLINE_BYTES
 from orch.model.encoding.codec import pack
-from orch.model.runs.calls import LOG_PREFIX, LogEntry
+from orch.model.runs.calls import LOG_PREFIX, CancelledItems, LogEntry, Outcome
 
 INLINE_CALL_BYTES: Final = 256
 """An entry whose outcomes are no larger on average is a part of its record in the Raft log."""
@@ -51,6 +51,16 @@ def without_contents(entry: LogEntry) -> LogEntry:
     outcomes = tuple(replace(outcome, head=b"") for outcome in entry.outcomes)
     submission = entry.submission and replace(entry.submission, arguments=b"")
     return replace(entry, outcomes=outcomes, submission=submission, output=None)
+
+
+def cancelled_outcomes(cancelled: Iterable[CancelledItems], start: int, end: int) -> list[Outcome]:
+    """A slice of the outcomes that these ranges stand for."""
+    outcomes: list[Outcome] = []
+    for items in cancelled:
+        outcomes += items.part(max(start, 0), max(end, 0)).outcomes()
+        start -= items.count
+        end -= items.count
+    return outcomes
 
 
 def split(name: str, entry: LogEntry) -> dict[str, bytes]:

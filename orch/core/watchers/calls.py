@@ -17,7 +17,8 @@ gets 51, about half of an equal share, so that all workers finish together. No b
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator
+import re
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from itertools import chain, islice
 from typing import Final, Literal, final
 
@@ -25,7 +26,7 @@ from orch.model.allocs.alloc import Allocation
 from orch.model.allocs.exit_rules import failed_by_host, was_interrupted
 from orch.model.allocs.termination import LIMITS, reason_of
 from orch.model.runs.arrays import gives_way
-from orch.model.runs.calls import MAX_BATCH, Exchange, Grant, LogEntry, Outcome
+from orch.model.runs.calls import MAX_BATCH, MAX_RANGES, CancelledItems, Exchange, Grant, LogEntry, Outcome
 
 Standing = Literal["live", "stopping", "gone", "failed"]
 """What a worker's state means for its claims. A `stopping` worker keeps its claims, but gets no new calls.
@@ -39,6 +40,12 @@ MAX_SHRINK: Final = 4
 _OPEN: Final = 0
 _SUCCEEDED: Final = 1
 _FAILED: Final = 2
+_FAIL_OPEN: Final = bytes.maketrans(bytes([_OPEN]), bytes([_FAILED]))
+_OPEN_CALLS: Final = re.compile(b"%c+" % _OPEN)
+
+
+def _slice_of(items: CancelledItems) -> slice:
+    return slice(items.calls.start, items.calls.stop, items.step)
 
 
 def standing(alloc: Allocation | None) -> Standing:
@@ -142,6 +149,19 @@ class CallQueue:
         output = request.output if accepted else None
         return LogEntry(round=self.round, worker=request.worker, holding=claims, outcomes=accepted, output=output)
 
+    def decide_cancellation(self, wanted: Iterable[CancelledItems]) -> LogEntry | None:
+        """The log entry with the first `MAX_RANGES` ranges of open items among these; None if no item is open."""
+        cancelled = tuple(islice(self._open_among(wanted), MAX_RANGES))
+        return LogEntry(round=self.round, cancelled=cancelled) if cancelled else None
+
+    def _open_among(self, wanted: Iterable[CancelledItems]) -> Iterator[CancelledItems]:
+        states = self._states.copy()  # the ranges may overlap
+        for items in wanted:
+            where = _slice_of(items)
+            before = states[where]
+            states[where] = before.translate(_FAIL_OPEN)
+            yield from (items.part(*found.span()) for found in _OPEN_CALLS.finditer(before))
+
     def _batch_size(self, want: int, workers: int) -> int:
         """How many new claims a worker gets. Batches shrink towards the end, so that all workers finish together."""
         half_share = self.open_calls // (2 * max(workers, 1)) + 1
@@ -174,7 +194,7 @@ class CallQueue:
             else:
                 self._states[call] = _SUCCEEDED
                 self.succeeded += 1
-        taken = {*is_error, *entry.holding}
+        taken = {*is_error, *entry.holding, *self._cancel(entry.cancelled)}
         self._returned.update(self._claims.pop(entry.worker, ()))
         self._returned -= taken
         self._withdraw_claims(taken)
@@ -183,6 +203,16 @@ class CallQueue:
             self.first_calls.setdefault(entry.worker, entry.holding[0])
         first_unclaimed = max(self._next, max(entry.holding, default=-1) + 1)
         self._next = next(self._open_from(first_unclaimed), self.total)
+
+    def _cancel(self, cancelled: Sequence[CancelledItems]) -> list[int]:
+        """Fail the open items among these. Returns those that were claimed or returned."""
+        if not cancelled:
+            return []
+        for items in cancelled:
+            before = self._states[_slice_of(items)]
+            self.failed += before.count(_OPEN)
+            self._states[_slice_of(items)] = before.translate(_FAIL_OPEN)
+        return [call for call in chain(self._returned, *self._claims.values()) if not self.is_open(call)]
 
     def _withdraw_claims(self, taken: set[int]) -> None:
         """End the claims on calls that have finished, or that another worker has taken over."""

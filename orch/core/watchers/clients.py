@@ -25,6 +25,7 @@ from orch.model.command import AllocClientUpdate
 from orch.model.errors import Conflict, NotFound
 from orch.model.jobs.holds import array_limit
 from orch.model.jobs.job import SERVICE, SYSTEM, Job
+from orch.model.levels import EXCEPTIONS_LEVEL
 from orch.model.nodes.node import DISCONNECTED, DOWN
 from orch.model.runs.arrays import is_to_be_replaced
 from orch.model.scheduling import evaluation as words
@@ -65,7 +66,14 @@ def update_allocs(
             job = snapshot.job(stored.namespace, stored.job_id)
             triggers.append(_make(stored, job, words.NODE_UPDATE, now, ids))
     allocs = tuple(_to_write(update, stored, now) for update, stored in own)
+    if snapshot.level < EXCEPTIONS_LEVEL:
+        allocs = tuple(map(_without_exceptions, allocs))
     return (AllocClientUpdate(alloc=allocs, evals=_earliest_by_job(triggers)),)
+
+
+def _without_exceptions(update: Allocation) -> Allocation:
+    states = {name: replace(state, exception="") for name, state in update.task_states.items()}
+    return replace(update, task_states=states)
 
 
 def without_undone_stops(snapshot: Snapshot, updates: tuple[Allocation, ...]) -> tuple[Allocation, ...]:

@@ -98,6 +98,8 @@ class TaskState(Record):
     peak: Usage | None = None
     """Of a batch task with an upload: the highest usage that the node has measured, over all restarts."""
     history: StartHistory | None = None
+    exception: str = ""
+    """The exception or the exit message that ended a run's Python at the last exit. Only readers of logs may see it."""
 
 
 class CheckState(Record):

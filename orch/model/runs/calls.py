@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 from typing import Final
 
+from msgspec.structs import replace
+
 from orch.model.record import Record
+from orch.task.items.item_record import Head
 
 INLINE_ARGUMENT_BYTES: Final = 64 << 10
 """Larger arguments of a kept worker's call are blobs, which do not pass through the leader's event loop."""
@@ -16,12 +20,18 @@ MAX_KEEP_SECONDS: Final = 24 * 3600
 """A worker that a forgotten notebook has left must not stay for weeks on a quiet cluster."""
 MAX_BATCH: Final = 4096
 """The most calls that a worker claims in one exchange."""
+MAX_RANGES: Final = 2000
+"""The most ranges of cancelled items in one request, and in one entry of a call log."""
+CANCELLED: Final = 130
+"""The exit code of a cancelled item, which a shell reports after Ctrl-C."""
 LOG_PREFIX: Final = "calls-"
 """Of the blobs that hold a run's call log."""
 VALUES_PREFIX: Final = "values-"
 """Of the blobs that hold what is too large for an outcome's head."""
 ITEM_WORK: Final = "item"
 """The `work` of a generation with an item's checkpoint, from which no task starts."""
+INDEX_LIMIT: Final = 10**18
+"""An item's index has at most 18 digits."""
 _ITEM: Final = re.compile(rb"item ([0-9]{1,18}) ")
 
 
@@ -38,12 +48,44 @@ class Outcome(Record):
     head: bytes = b""
     attempt: int = 0
     """The attempt of a gang. Such an outcome is provisional: the job's end decides which one counts."""
+    exception: str = ""
+    """The exception or the exit message that has ended the call, as the call's process has reported it."""
 
     @property
     def item_index(self) -> int | None:
         """The index of an array's item, which starts its head; None for a function's call."""
         match = _ITEM.match(self.head)
         return None if match is None else int(match[1])
+
+
+class CancelledItems(Record):
+    """`count` cancelled items of an array, whose calls and indexes both rise in equal steps."""
+
+    call: int = 0
+    count: int = 0
+    step: int = 1
+    index: int = 0
+    index_step: int = 1
+
+    @property
+    def calls(self) -> range:
+        return range(self.call, self.call + self.count * self.step, self.step)
+
+    @property
+    def indexes(self) -> range:
+        return range(self.index, self.index + self.count * self.index_step, self.index_step)
+
+    def part(self, start: int, end: int) -> CancelledItems:
+        """As a slice of a sequence."""
+        calls, indexes = self.calls[start:end], self.indexes[start:end]
+        return replace(self, call=calls.start, count=len(calls), index=indexes.start)
+
+    def outcomes(self) -> Iterator[Outcome]:
+        return map(cancelled_item, self.calls, self.indexes, strict=True)
+
+
+def cancelled_item(call: int, index: int) -> Outcome:
+    return Outcome(call=call, is_error=True, head=Head(index, CANCELLED, error="cancelled").encode())
 
 
 class Submission(Record):
@@ -98,12 +140,15 @@ class Grant(Record):
     """The cluster's feature level, which the task programs in stored uploads read."""
     arguments: bytes = b""
     """For a kept worker: those of its one call, as in `Submission`."""
+    cancelled: tuple[CancelledItems, ...] = ()
+    """Those items of a cancellation that were open. After `MAX_RANGES` ranges, further items may still be open."""
 
 
 class LogEntry(Record):
     """One accepted exchange or submission; `previous` names the blob of the entry before it.
 
-    The fields after `outcomes` are only in the log of a kept worker. `output` is that of the first outcome's call.
+    Only an array has `cancelled`, in entries of their own. The other fields after `outcomes` are a kept worker's.
+    `output` is that of the first outcome's call.
     `closes`: the job takes no further call. `core/run_data/call_blobs.py` says how an entry is stored.
     """
 
@@ -115,6 +160,7 @@ class LogEntry(Record):
     submission: Submission | None = None
     output: PrintedOutput | None = None
     closes: bool = False
+    cancelled: tuple[CancelledItems, ...] = ()
 
 
 class OutcomePage(Record):
@@ -136,6 +182,8 @@ class OutcomePage(Record):
     """The job's kept worker waits for a further call."""
     output: PrintedOutput | None = None
     """In the page of a single call, which has at most that call's outcome, and is `claimed` while the call runs."""
+    cancelled: tuple[CancelledItems, ...] = ()
+    """For a reader that takes ranges. Any other reader gets an outcome for each of these items."""
 
 
 def entry_name(head: str, term: int, count: int) -> str:

@@ -22,7 +22,7 @@ class RunLabel(Record):
 
 
 class LogEnd(Record):
-    """The last lines of one allocation's streams, without colours. `exception` is from the stderr of a failed run."""
+    """The last lines of one allocation's streams, without colours. `exception` has ended a failed run."""
 
     alloc_id: str
     alloc_name: str
@@ -88,7 +88,7 @@ class Resources(Record):
 
 
 class FailureGroup(Record):
-    """Calls that raised an exception at the same line, with messages that differ at most in their numbers.
+    """Calls that raised the same type of exception, with messages that differ at most in their numbers.
 
     `exception` and `traceback` are those of `example_call`. `calls` and `other_exceptions` are samples.
     """

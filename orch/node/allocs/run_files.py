@@ -1,4 +1,4 @@
-"""The status of a task's checkpoint and outputs on the node, for judging its progress. No file is opened."""
+"""What a run's files on the node say: its progress, by the status of checkpoint and outputs, and what has ended it."""
 
 from __future__ import annotations
 
@@ -8,8 +8,11 @@ from contextlib import suppress
 from pathlib import Path
 from stat import S_ISREG
 
+from orch.model.errors import OrchError
 from orch.model.run_data.data_refs import stored_paths
+from orch.node.fs.files import AllocFiles
 from orch.node.state.context import TaskContext
+from orch.task import exception_report
 
 
 def files_mark(context: TaskContext) -> int:
@@ -23,6 +26,16 @@ def checkpoint_time(context: TaskContext) -> int:
     options = context.task.orch
     found = _statuses(context, (options.checkpoint,) if options is not None else ())
     return max((min(max(one.st_mtime_ns, 0), 2**62) for one in found if S_ISREG(one.st_mode)), default=0)
+
+
+def reported_exception(context: TaskContext) -> str:
+    """What the run's Python has reported as its end, without secrets; empty if there is no readable report."""
+    try:
+        files = AllocFiles(context.directory)
+        data = b"".join(files.read(f"local/{exception_report.FILE}", limit=4 * exception_report.MAX_LENGTH))
+    except OrchError, OSError:
+        return ""
+    return exception_report.bounded(context.alloc.redactor.text(data.decode(errors="replace")))
 
 
 def _statuses(context: TaskContext, paths: Iterable[str]) -> Iterator[os.stat_result]:

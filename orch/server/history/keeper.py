@@ -45,7 +45,7 @@ from orch.model.jobs.webhook import subscriptions
 from orch.model.method import Binding
 from orch.model.run_data.owners import HISTORY_OWNER, key_of
 from orch.model.run_data.stored import DataSweep
-from orch.model.runs.calls import Outcome, OutcomePage
+from orch.model.runs.calls import CancelledItems, Outcome, OutcomePage
 from orch.model.runs.kinds import has_calls, has_result
 from orch.model.tenants.shares import service_order
 from orch.server.history.batches import Addition, Batches
@@ -401,20 +401,31 @@ class HistoryKeeper:
             return None
 
         async def read(cursor: str = "", *, counts_only: bool = False) -> OutcomePage:
-            request = CallRequest(job=(job.namespace, job.id), cursor=cursor, counts_only=counts_only)
+            request = CallRequest(
+                job=(job.namespace, job.id), cursor=cursor, counts_only=counts_only, takes_ranges=True
+            )
             return await self._backend.rpc.call(to_server.READ_OUTCOMES, request)
 
         failures: dict[int, Outcome] = {}
+        cancelled: dict[CancelledItems, None] = {}
         try:
             page, size = await read(counts_only=True), 0
             while page.has_more and len(failures) < page.failed and size < FAILURE_BYTES:
                 page = await read(page.cursor)
                 failures |= {one.call: one for one in page.outcomes if one.is_error}
-                size = sum(len(one.head) for one in failures.values())
+                cancelled |= dict.fromkeys(page.cancelled)
+                size = sum(len(one.head) for one in failures.values()) + len(pack(tuple(cancelled)))
         except UserError, DataLost:  # the job is no function run, or its call log is gone
             return None
         return replace(
-            page, outcomes=tuple(failures.values()), cursor="", has_more=False, claimed=0, trouble="", is_idle=False
+            page,
+            outcomes=tuple(failures.values()),
+            cancelled=tuple(cancelled),
+            cursor="",
+            has_more=False,
+            claimed=0,
+            trouble="",
+            is_idle=False,
         )
 
     def _output_bytes(self, key: HistoryKey) -> int:

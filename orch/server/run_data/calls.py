@@ -40,11 +40,14 @@ from orch.model.encoding.codec import pack, unpack
 from orch.model.errors import BadRequest, DataLost, DiskFull, NoLeader, NotFound, OrchError, Unavailable
 from orch.model.jobs.job import Job
 from orch.model.jobs.run import KeptWorkerRun
+from orch.model.levels import EXCEPTIONS_LEVEL
 from orch.model.method import Method, R
 from orch.model.run_data.stored import DataSweep, JobKey, Owner
 from orch.model.runs.arrays import REPLACE
 from orch.model.runs.calls import (
+    MAX_BATCH,
     MAX_ITEMS,
+    CancelledItems,
     Exchange,
     Grant,
     LogEntry,
@@ -55,7 +58,7 @@ from orch.model.runs.calls import (
     entry_name,
     item_slot,
 )
-from orch.model.runs.kinds import call_count, has_items, kind_of, round_of
+from orch.model.runs.kinds import call_count, has_items, is_array, kind_of, round_of
 from orch.model.scheduling.evaluation import ALLOC_STOP
 from orch.model.values import SECOND
 from orch.server.consensus.replica import Replica
@@ -74,6 +77,8 @@ CALL_SECONDS: Final = 45.0
 MAX_WAIT_SECONDS: Final = 10.0
 """The longest time for which the leader holds a request, well below `CALL_SECONDS`."""
 PAGE_BYTES: Final = 4 << 20
+_WITHIN: Final = "~"
+"""In a cursor, this precedes the number of an entry's cancelled items that the reader has."""
 SETTLE_SECONDS: Final = 3.0
 """How long a node's report waits for the call log of a worker that has ended."""
 LOAD_AT_ONCE: Final = 50
@@ -117,7 +122,7 @@ class _Log:
         if self.kept is not None:
             self.kept.calls.apply(name, entry, time.monotonic())
             self.kept.wake()
-        if entry.outcomes:
+        if entry.outcomes or entry.cancelled:
             self.reports.append(name)
             self.positions[name] = len(self.reports)
             self.grown.set()
@@ -162,7 +167,7 @@ class CallLogs:
 
     async def serve(self, request: CallRequest) -> Grant | OutcomePage:
         """On the leader."""
-        is_read = request.exchange is None and request.submission is None and not request.closes
+        is_read = request.exchange is None and request.submission is None and not (request.closes or request.cancels)
         if is_read and (page := await self._collected(request)) is not None:
             return page
         log, job = await self._open(request.job)
@@ -170,6 +175,8 @@ class CallLogs:
             return self._if_leading(log, await self._submit(log, job, request.submission))
         if request.closes:
             return self._if_leading(log, await self._close(log, job))
+        if request.cancels:
+            return self._if_leading(log, await self._cancel(log, job, request.cancels))
         exchange = request.exchange
         if exchange is None:
             return self._if_leading(log, await self._page(log, request))
@@ -183,6 +190,15 @@ class CallLogs:
             await self._count_workers(log, job, exchange.worker)
         await self._replica.read_barrier()
         return self._if_leading(log, grant)
+
+    async def _cancel(self, log: _Log, job: Job, wanted: Sequence[CancelledItems]) -> Grant:
+        if not is_array(job):
+            raise BadRequest(f"job {job.id!r} is no array, so its calls are cancelled one by one")
+        async with log.lock:
+            if (entry := log.queue.decide_cancellation(wanted)) is not None:
+                await self._append(log, replace(entry, previous=log.head))
+        await self._replica.read_barrier()
+        return Grant(cancelled=entry.cancelled if entry else ())
 
     async def _count_workers(self, log: _Log, job: Job, worker_id: str) -> None:
         """Have the job's workers follow its calls, and record the job's success."""
@@ -220,6 +236,8 @@ class CallLogs:
         return response
 
     async def _exchange(self, log: _Log, job: Job, exchange: Exchange) -> Grant:
+        if self._replica.store.snapshot().level < EXCEPTIONS_LEVEL:
+            exchange = replace(exchange, outcomes=tuple(replace(one, exception="") for one in exchange.outcomes))
         async with log.lock:
             finished = tuple(call for call in exchange.holding if not log.queue.is_open(call))
             is_leaving = self._leaves_open_calls(log, exchange)
@@ -556,18 +574,37 @@ class CallLogs:
         """A cursor that is not in this leader's chain starts over; the reader skips what it has."""
         if request.call is not None:
             return await self._call_page(log, request.call, request.wait)
-        position, size, queue = log.positions.get(request.cursor, 0), 0, log.queue
+        name, _, within = request.cursor.partition(_WITHIN)
+        position, size, queue = log.positions.get(name, 0), 0, log.queue
+        skipped = int(within) if position and within.isdecimal() and len(within) < 10 else 0
+        if skipped:
+            position -= 1
         if request.wait and position == len(log.reports):
             with suppress(TimeoutError):
                 await asyncio.wait_for(log.grown.wait(), request.wait)
         outcomes: list[Outcome] = []
+        ranges: list[CancelledItems] = []
         while position < len(log.reports) and size < PAGE_BYTES and not request.counts_only:
             entry = await self._entry(log, log.reports[position])
+            cancelled = entry.cancelled if entry.round == queue.round else ()
+            if request.takes_ranges:
+                ranges += cancelled
+                size += 1024 * len(cancelled)
+            else:
+                some = call_blobs.cancelled_outcomes(cancelled, skipped, skipped + MAX_BATCH)
+                outcomes += some
+                size += 1024 * len(some)
+                if len(some) == MAX_BATCH:
+                    skipped += MAX_BATCH
+                    break
+            skipped = 0
             outcomes += (one for one in entry.outcomes if entry.round == queue.round or not one.is_error)
             position, size = position + 1, size + sum(len(one.head) + 1024 for one in entry.outcomes)
+        cursor = log.reports[position - 1] if position else ""
         return OutcomePage(
             outcomes=tuple(outcomes),
-            cursor=log.reports[position - 1] if position else "",
+            cancelled=tuple(ranges),
+            cursor=f"{log.reports[position]}{_WITHIN}{skipped}" if skipped else cursor,
             has_more=position < len(log.reports),
             is_logged=bool(log.head),
             succeeded=queue.succeeded,

@@ -34,6 +34,17 @@ def _text(head: bytes) -> str:
     return base64.b64encode(head).decode()
 
 
+def with_exception(traceback: str, exception: str) -> bytes:
+    """The data of an error that a call has raised. `exception` has no NUL."""
+    return f"{traceback}\0{exception}".encode(errors="replace")
+
+
+def split_error(data: bytes | bytearray) -> tuple[bytes | bytearray, str]:
+    """The inverse of `with_exception`. Any other error, such as a timeout, has no exception."""
+    text, separator, exception = data.rpartition(b"\0")
+    return (text, exception.decode()) if separator else (data, "")
+
+
 def _files_error(cause: BaseException) -> str:
     return f"the call's files cannot be stored: {cause}\n"
 
@@ -72,6 +83,10 @@ class Outcomes:
         """Take a call's pickled value or its traceback. `attempt` is that of a gang."""
         self.count += 1
         outcome: dict[str, object] = {"Call": call, "IsError": is_error, "Attempt": attempt}
+        if is_error:
+            data, exception = split_error(data)
+            outcome["Exception"] = exception
+            self._ready_bytes += len(exception)
         if len(data) <= (INLINE_ERROR_BYTES if is_error else INLINE_VALUE_BYTES):
             self._finish(outcome, heads.inline(data))
             return

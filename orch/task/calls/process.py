@@ -15,8 +15,10 @@ import sys
 import time
 from collections.abc import Callable
 
+from .. import exception_report
 from ..environment import AUTO_SIGNAL, KILL_SIGNAL
 from . import late_imports
+from .outcomes import with_exception
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -71,7 +73,7 @@ def diverge(number: int) -> None:
 
 
 def describe(error: BaseException) -> bytes:
-    """Print and return the traceback, from the first frame of the user's code."""
+    """Print the traceback, from the first frame of the user's code. Returns that text with the exception."""
     frames = error.__traceback__
     while frames is not None and frames.tb_frame.f_globals.get("__package__") in (__package__, "asyncio"):
         frames = frames.tb_next
@@ -84,7 +86,7 @@ def describe(error: BaseException) -> bytes:
         text = "".join(traceback.format_exception(type(error), error, frames))
     with contextlib.suppress(OSError, ValueError):
         print(text, end="", file=sys.stderr)
-    return text.encode(errors="replace")
+    return with_exception(text, exception_report.summary(error))
 
 
 def attempt(program: Program, number: int) -> tuple[bytes, bytes]:

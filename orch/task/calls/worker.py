@@ -16,10 +16,11 @@ import sys
 
 assert sys.platform != "win32"
 
+from .. import exception_report  # noqa: E402
 from ..node_api import Rejected  # noqa: E402
 from ..pasting import shell_command  # noqa: E402
 from .claims import Claims, exit_on_faulty_disk  # noqa: E402
-from .outcomes import Outcomes  # noqa: E402
+from .outcomes import Outcomes, split_error  # noqa: E402
 from .process import ERROR, RESULT, UNUSABLE, CallProcess  # noqa: E402
 
 TYPE_CHECKING = False
@@ -40,6 +41,11 @@ def count_start() -> int:
     with open(f"{os.environ['NOMAD_TASK_DIR']}/{STARTS}", "ab") as file:
         file.write(b".")
         return file.tell()
+
+
+def _report(error: bytes | bytearray) -> None:
+    """Tell the node the exception for which the task fails."""
+    exception_report.write(exception_report.task_file(), split_error(error)[1])
 
 
 class Worker:
@@ -85,12 +91,15 @@ class Worker:
                 self._claims.outcomes.add(number, data, is_error=False)
             elif kind == ERROR:
                 exit_on_faulty_disk()
+                if self._is_single_call:
+                    _report(data)
                 if self._has_restart_left:
                     return self._exit_for_retry()
                 print(f"call {number} has failed", file=sys.stderr, flush=True)
                 self._claims.outcomes.add(number, data, is_error=True)
             elif not stops:
                 self._claims.release()
+                _report(data)
                 sys.exit("the function could not be loaded and set up: see the error above")
             del data  # a large value must not take memory during the next call
         return self._shut_down(last_call=number)
@@ -108,6 +117,7 @@ class Worker:
         rank = os.environ.get("RANK", "0")
         has_failed = kind != RESULT
         if has_failed:
+            _report(data)
             data = f"on rank {rank}:\n".encode() + data
         else:
             self._process.close(self._timeout)

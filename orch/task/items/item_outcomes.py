@@ -70,6 +70,7 @@ class ItemOutcomes:
         self._spool = spool
         self._heads: dict[int, Head] = {}
         """By the item's position, which is its call's number."""
+        self._exceptions: dict[int, str] = {}
         self._report_bytes = 0
         self._spooled_calls: set[int] = set()
         self._waiting_contents: dict[int, bytes] = {}
@@ -95,6 +96,11 @@ class ItemOutcomes:
         variable_bytes = len(head.place) + len(head.error.encode(errors="replace"))
         self._report_bytes += 2 * variable_bytes  # generous for Base64, which adds a third
 
+    def add_exception(self, call: int, exception: str) -> None:
+        """Take what has ended the Python of a failed item."""
+        self._exceptions[call] = exception
+        self._report_bytes += len(exception)
+
     def report(self) -> list[dict[str, object]]:
         """Store what still waits, and return the outcomes for an exchange. A repeated report stores nothing twice."""
         self._store_outputs()
@@ -103,6 +109,8 @@ class ItemOutcomes:
         for call, head in self._heads.items():
             encoded = binascii.b2a_base64(head.encode(), newline=False).decode()
             outcomes.append({"Call": call, "IsError": bool(head.error), "Head": encoded})
+            if call in self._exceptions:
+                outcomes[-1]["Exception"] = self._exceptions[call]
         return outcomes
 
     def _add_outputs(self, call: int, written: Mapping[str, os.stat_result]) -> None:

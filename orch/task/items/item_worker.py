@@ -21,6 +21,7 @@ from pathlib import Path
 
 assert sys.platform != "win32"
 
+from .. import exception_report  # noqa: E402
 from ..calls.claims import Claims, exit_on_faulty_disk  # noqa: E402
 from ..node_api import Rejected  # noqa: E402
 from ..pasting import shell_command  # noqa: E402
@@ -116,35 +117,43 @@ class ItemWorker:
         except Rejected as rejection:
             self._add_outcome(position, index, item_plan.CANNOT_START, str(rejection), {})
             return
-        exit_code, error = self._make_attempts(index)
+        exit_code, error, exception = self._make_attempts(index)
         if not process.stops:
-            add_outcome = functools.partial(self._add_outcome, position, index, exit_code, error)
+            add_outcome = functools.partial(self._add_outcome, position, index, exit_code, error, exception=exception)
             self._space.finish(add_outcome, has_failed=bool(error), was_killed=process.was_killed)
 
-    def _make_attempts(self, index: int) -> tuple[int, str]:
-        """Run the item until an attempt succeeds or is the last. Returns that attempt's exit code and error."""
+    def _make_attempts(self, index: int) -> tuple[int, str, str]:
+        """Run the item until an attempt succeeds or is the last. Returns its exit code, error and exception."""
         process = self._process
         for retries_left in reversed(range(self._retries + 1)):
             stderr_start = process.stderr.size
             if self._directory:  # each reset returns the worker to the top of the upload
                 os.chdir(self._local / "code" / self._directory)
             status = process.run(self._variables, self._array["timeout"])
+            reported = exception_report.take(f"{self._local}/{exception_report.FILE}")
             if process.stops or self._claims.is_cancelled:
-                return 1, "interrupted"
+                return 1, "interrupted", ""
             if process.has_read_dropped_input:
-                return 1, NO_INPUT
+                return 1, NO_INPUT, ""
             exit_code, reason = attempt_result(status, self._array["timeout"])
             if not reason:
-                return exit_code, ""
+                return exit_code, "", ""
             is_last = not retries_left or exit_code in self._array["final_exit_codes"]
             print(f"item {index} {'has failed' if is_last else 'runs again'}: {reason}", file=sys.stderr)
             if is_last:
                 break
             self._space.prepare_retry(was_killed=process.was_killed)
-        return exit_code, error_text(reason, process.stderr.tail(REASON_BYTES, stderr_start))
+        error = error_text(reason, process.stderr.tail(REASON_BYTES, stderr_start))
+        return exit_code, error, reported if exit_code == exception_report.EXIT_CODE else ""
 
     def _add_outcome(
-        self, position: int, index: int, exit_code: int, error: str, outputs: Mapping[str, os.stat_result]
+        self,
+        position: int,
+        index: int,
+        exit_code: int,
+        error: str,
+        outputs: Mapping[str, os.stat_result],
+        exception: str = "",
     ) -> None:
         if self._claims.is_cancelled:
             return
@@ -154,3 +163,5 @@ class ItemWorker:
         head = Head(index, exit_code, process.stdout.size, process.stderr.size, error=error)
         logs = [Part(log.path, log.size) for log in (process.stdout, process.stderr) if log.size]
         self._claims.outcomes.add(position, head, logs, outputs)
+        if exception:
+            self._claims.outcomes.add_exception(position, exception)

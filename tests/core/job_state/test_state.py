@@ -3,6 +3,7 @@
 from orch.core.job_state.state import job_state
 from orch.core.job_state.submissions import Submission
 from orch.model.allocs.alloc import AllocDeploymentStatus, TaskEvent, TaskState
+from orch.model.jobs.resources import AllocatedResources, MemoryShare, TaskResources
 from orch.model.jobs.state import MEANINGS, State
 from orch.model.scheduling.deployment import Deployment, GroupDeployment
 from tests.support import run_blocks
@@ -37,6 +38,23 @@ def deployment(number, status="failed", *, auto_revert=False, **fields):
 
 def reach(state, goal):
     return state.goals[goal].reach
+
+
+@cases(
+    "fields, shown, hidden",
+    an_exception=({"exit_code": 1}, "KeyError: 1", "exited with code 1"),
+    a_signal=({"exit_code": 137, "signal": 9}, "was killed by signal 9", None),
+    no_memory=({"exit_code": 137, "details": {"oom_killed": "true"}}, "ran out of memory at its limit of 64 MiB", None),
+)
+def test_a_cause_is_in_the_users_words(fields, shown, hidden):
+    task = TaskState(
+        state="dead", failed=True, exception="KeyError: 1", events=(TaskEvent(type="Terminated", **fields),)
+    )
+    given = AllocatedResources(tasks={"t": TaskResources(memory=MemoryShare(memory_mb=64))})
+    job = version(kind="batch", status="dead")
+    view = view_of(job, allocs=[alloc(status="failed", task_states={"t": task}, allocated_resources=given)])
+    assert job_state(view, job, NOW, with_exception=True).cause == shown
+    assert job_state(view, job, NOW).cause == (hidden or shown)
 
 
 def test_every_state_has_a_meaning():
@@ -109,7 +127,7 @@ def test_a_stopped_run_is_finished_only_when_its_tasks_have_ended():
 def test_a_run_that_awaits_its_retry_is_queued_and_not_failed():
     failed = alloc(status="failed", task_states={"main": EXIT_3}, followup_eval_id="later")
     found = state_of(version(kind="batch", status="pending"), allocs=[failed], evals=[make_eval("later", wait_until=9)])
-    assert (found.state, found.cause, found.exit_code) == ("queued", "Exit Code: 3", None)
+    assert (found.state, found.cause, found.exit_code) == ("queued", "exited with code 3", None)
     assert (reach(found, "complete"), found.fault.alloc_id, found.fault.task) == ("pending", "alloc0", "main")
 
 

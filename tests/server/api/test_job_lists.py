@@ -155,11 +155,11 @@ def test_a_quiet_run_is_degraded(minutes, status):
 def test_a_crash_loop_is_a_recent_failure(crashes, is_listed):
     world = LoneReplica()
     submit(world, "train")
-    crash = TaskEvent(type="Terminated", time=world.now, display_message="Exit Code: 1")
+    crash = TaskEvent(type="Terminated", time=world.now, exit_code=1, display_message="Exit Code: 1")
     restart = TaskEvent(type="Restarting", time=world.now, restart_reason="policy")
     world.report(world.live("train")[0], RUNNING, *(crash, restart) * crashes, restarts=crashes)
     failures = [failure["Why"] for failure in finish(activity(world.state, world.now))["Failures"]]
-    assert failures == ["crash loop: task t restarted 2 times; Exit Code: 1"] * is_listed
+    assert failures == ["crash loop: task t restarted 2 times; exited with code 1"] * is_listed
 
 
 def test_an_endpoint_sleeps_even_if_its_last_replica_has_failed():

@@ -16,6 +16,6 @@ async def test_the_pages_of_a_collected_job_show_its_cause_and_its_log(tmp_path)
         await asyncio.to_thread(world.collect, "night")
         async with chromium(tmp_path / "chromium") as browser, browser.page(world.address) as page:
             await page.open("jobs/night@default")
-            await page.see("Exit Code: 3", alloc[:8])
+            await page.see("exited with code 3", alloc[:8])
             await page.click("Logs", row=alloc[:8])
             await page.see("loss is 42")

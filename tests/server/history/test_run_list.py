@@ -75,9 +75,66 @@ def test_a_failed_run_is_listed_by_permission_also_after_its_garbage_collection(
         [row] = (row for row in json.loads(cli(reader, "ls", "-json").out) if row["ID"] == job.id)
         assert (row["Command"], row["Cause"]) == ("", "exited with code 1")
         assert reader.get("/v1/runs/cause", job=job.id).data == {"Cause": ""}
+        assert user.get(f"/v1/state/job/{job.id}").data["Cause"] == "KeyError: 'a private label'"
+        fault = reader.get(f"/v1/state/job/{job.id}").data["Fault"]["AllocID"]
+        paths = (f"state/job/{job.id}", f"outcome/job/{job.id}", f"job/{job.id}/allocations", f"allocation/{fault}")
+        for path in paths:
+            assert "private" not in json.dumps(reader.get(f"/v1/{path}", history=True).data).replace("private/", "")
         assert job.id not in "".join(cli(outsider, "ls", "-namespace", "*")[1:])
         assert job.id not in "".join(cli(outsider, "overview")[1:])
         world.collect(job.id)
+
+
+def test_a_map_and_an_array_name_each_kind_of_exception(world, tmp_path):
+    def check(number):
+        raise KeyError("id") if number == 2 else ValueError("bad row\nin a.csv")
+
+    (tmp_path / "item.py").write_text(
+        "import os; raise [ValueError('a\\nb'), SystemExit('NaN')][os.environ['ORCH_ARRAY_INDEX'] == '2']"
+    )
+    settings = {"cluster": orch.Cluster(world.client), "working_dir": tmp_path, "memory": 128, "cpu": 50}
+    calls = orch.function(**settings)(check).map(range(3), max_parallel=1)
+    items = orch.run_script(tmp_path / "item.py", array="0-2", max_parallel=1, **settings)
+    wait_until(lambda: calls.status() == items.status() == "dead")
+    for _ in ("in the state", "in history"):
+        assert [world.client.get(f"/v1/state/job/{job.id}").data["Cause"] for job in (calls, items)] == [
+            "call 0 (and 1 more): ValueError: bad row\nin a.csv; call 2: KeyError: 'id'",
+            "item 0 (and 1 more): ValueError: a\nb; item 2: NaN",
+        ]
+        world.collect(calls.id)
+        world.collect(items.id)
+
+
+def test_the_state_of_a_kept_worker_without_a_call_is_idle(world, tmp_path):
+    settings = {"cluster": orch.Cluster(world.client), "working_dir": tmp_path, "memory": 128, "cpu": 50}
+    kept = orch.function(keep_warm="1m", **settings)(lambda: 1)
+    call = kept.submit()
+    assert call.result(60) == 1
+    wait_until(lambda: world.client.get(f"/v1/state/job/{call.id}").data["State"] == "idle", timeout=10)
+    world.client.delete(f"/v1/job/{call.id}")
+
+
+def test_a_single_run_cannot_be_scaled(world, tmp_path):
+    job = start(world.client, tmp_path, "once", node_pool="empty")
+    for count in (0, 2):
+        with pytest.raises(BadRequest, match="runs its program once"):
+            world.client.put(f"/v1/job/{job.id}/scale", {"Target": {"Group": "main"}, "Count": count})
+    job.stop()
+
+
+def test_large_texts_and_maps_stay_out_of_the_state(world):
+    node, large = world.client.get("/v1/nodes").data[0]["ID"], {"k": "x" * 300_000}
+    for path, body in {
+        "namespace": {"Name": "large", "Meta": large},
+        "job/any/dispatch": {"Meta": large},
+        "job/any/scale": {"Target": {"Group": "g"}, "Message": large["k"]},
+        "node/pool/large": {"Name": "large", "Meta": large},
+        f"node/{node}/drain": {"Meta": large},
+    }.items():
+        with pytest.raises(BadRequest, match=r"(Meta|Message) has more than 262,144 characters"):
+            world.client.put(f"/v1/{path}", body)
+    with pytest.raises(BadRequest, match="dynamic Meta has more than"):
+        world.client.request("POST", "/v1/client/metadata", {"NodeID": node, "Meta": large}, {})
 
 
 def test_an_array_has_its_counts_its_cause_and_its_files_also_in_history(world, tmp_path):
@@ -96,6 +153,7 @@ def test_an_array_has_its_counts_its_cause_and_its_files_also_in_history(world, 
         assert (row["State"], row["ItemCount"], row["ItemsDone"], row["ItemsFailed"]) == ("failed", 3, 1, 2)
         assert row["Cause"].startswith("item 1 (and 1 more): ")
         assert get("runs/cause", job=job.id) == {"Cause": row["Cause"]}
+        assert get(f"state/job/{job.id}")["Cause"] == row["Cause"]
         assert b"".join(world.client.read("/v1/runs/output", job=job.id, item=2, name="out")) == b"item 2\n"
         with pytest.raises(NotFound):
             get("runs/output", job=job.id, item=3, name="out")

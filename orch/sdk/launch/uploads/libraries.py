@@ -57,9 +57,17 @@ def task_package() -> Mapping[str, bytes]:
     }
 
 
+@functools.cache
 def saving_package() -> Mapping[str, bytes]:
-    """The package `orch` with which a program declares its saves, as files of an input."""
-    return {f"{SAVING}/orch/__init__.py": Path(entry.__file__).with_name("saving.py").read_bytes()}
+    """The files of an input with which a program declares its saves, and reports the exception that ends it."""
+    path, name = Path(entry.__file__).with_name("exception_report.py"), f"{SAVING}/sitecustomize.py"
+    source = path.read_bytes()
+    cached = f"{SAVING}/__pycache__/sitecustomize.{sys.implementation.cache_tag}.pyc"
+    return {
+        f"{SAVING}/orch/__init__.py": path.with_name("saving.py").read_bytes(),
+        name: source,
+        cached: _bytecode(path, source, name, CHECKED),
+    }
 
 
 def _bytecode(path: Path, source: bytes, name: str, flags: int) -> bytes:

@@ -96,7 +96,7 @@ HIDDEN: Final[Mapping[type, frozenset[str]]] = {
     Evaluation: frozenset({"Waiting", "WantedWorkers"}),
     Node: frozenset({"IsRestored"}),
     NodeEvent: frozenset({"SetsEligibility"}),
-    TaskState: frozenset({"TaskHandle", "Peak", "History"}),
+    TaskState: frozenset({"TaskHandle", "Peak", "History", "Exception"}),
     CSIVolume: frozenset({"PastClaims"}),
 }
 """Fields that exist only in orch, and are left out of the JSON."""

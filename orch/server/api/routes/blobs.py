@@ -18,10 +18,21 @@ from orch.core.state.run_data import stored
 from orch.core.state.workloads.job_history import collected_job
 from orch.formats.run_data.archive_names import ARCHIVE_PREFIXES
 from orch.model.errors import BadRequest, NotFound
+from orch.model.levels import CANCELLED_RANGES_LEVEL
 from orch.model.run_data.owners import JobOwner, UploadOwner, owner_in
 from orch.model.run_data.stored import JobKey, Owner
 from orch.model.runs.arrays import holds_items
-from orch.model.runs.calls import INLINE_ARGUMENT_BYTES, LOG_PREFIX, MAX_BATCH, Exchange, Submission
+from orch.model.runs.calls import (
+    INDEX_LIMIT,
+    INLINE_ARGUMENT_BYTES,
+    LOG_PREFIX,
+    MAX_BATCH,
+    MAX_ITEMS,
+    MAX_RANGES,
+    CancelledItems,
+    Exchange,
+    Submission,
+)
 from orch.model.values import SECOND
 from orch.model.work import WorkClass
 from orch.server.api.http.downloads import BINARY, download_turn, send_blocks, send_bytes
@@ -211,6 +222,37 @@ async def cancel_calls(server: Server, query: Query) -> Any:
     exchange = Exchange(outcomes=outcomes, holding=tuple(outcome.call for outcome in outcomes))
     grant = await server.call_logs.ask(to_server.EXCHANGE_CALLS, CallRequest(job=job_of(query), exchange=exchange))
     return {"Finished": list(grant.finished)}
+
+
+@call("/v1/calls/cancel-ranges", needs=DELETE_BLOBS, is_json=False, work=WorkClass.WAITING)
+async def cancel_ranges(server: Server, query: Query) -> Any:
+    """Fail the body's ranges of an array's items, and respond with the first ranges of those that were open.
+
+    Below the level, the route is absent as on an older server.
+    """
+    await server.replica.read_barrier()
+    if server.state().level < CANCELLED_RANGES_LEVEL:
+        raise NotFound("items are cancelled as ranges only once the upgrade is finalized")
+    request = CallRequest(job=job_of(query), cancels=_ranges_of(query))
+    return msgspec.to_builtins((await server.call_logs.ask(to_server.EXCHANGE_CALLS, request)).cancelled)
+
+
+def _ranges_of(query: Query) -> tuple[CancelledItems, ...]:
+    if (query.body or b"").count(b"{") > MAX_RANGES:
+        raise TooLarge(f"a cancellation has at most {MAX_RANGES} ranges")
+    try:
+        ranges = msgspec.json.decode(query.body or b"", type=tuple[CancelledItems, ...])
+    except msgspec.DecodeError as error:
+        raise BadRequest(f"the body is not a list of ranges: {error}") from None
+    if not (ranges and all(map(_is_range, ranges))) or sum(items.count for items in ranges) > MAX_ITEMS:
+        raise BadRequest(f"a cancellation needs rising ranges of calls and indexes, with at most {MAX_ITEMS} items")
+    return ranges
+
+
+def _is_range(items: CancelledItems) -> bool:
+    if min(items.call, items.index) < 0 or min(items.count, items.step, items.index_step) < 1:
+        return False
+    return items.calls.stop < INDEX_LIMIT and items.indexes.stop < INDEX_LIMIT
 
 
 def _exchange_of(query: Query) -> Exchange:

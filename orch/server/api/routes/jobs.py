@@ -24,6 +24,7 @@ from orch.model import responses
 from orch.model.errors import BadRequest
 from orch.model.jobs.history import JobSummary
 from orch.model.jobs.job import DEAD, Job
+from orch.model.jobs.state import State
 from orch.model.record import Record
 from orch.model.regions.multiregion import OVERFLOWS
 from orch.model.runs.kinds import has_items
@@ -40,6 +41,7 @@ from orch.server.api.http.permissions import READ_JOB, spaces
 from orch.server.api.http.query import Query, Rejected
 from orch.server.api.http.routes import PAGED, Found, read
 from orch.server.api.routes.multiregion import with_overflows
+from orch.server.api.runs.causes import call_log_fields, may_see_exceptions
 from orch.server.api.runs.item_counts import item_fields
 from orch.server.api.summaries.health import Health, degraded, health_of, stored_files
 from orch.server.api.summaries.job_index import job_indexes, open_jobs
@@ -164,13 +166,17 @@ def state_of_job(state: Snapshot, query: Query) -> Found:
     """
     index = query.number("submitted")
     submission = Submission(index, query.text("work")) if index else None
+    records: list[tuple[Job, State]] = []
 
     def body(job: Job) -> Steps[Any]:
         now = time.time_ns()
         tally = yield from cached_tally(state, job, now)
-        return full(job_state(state, job, now, submission, tally))
+        record = job_state(state, job, now, submission, tally, with_exception=may_see_exceptions(query, job))
+        records.append((job, record.state))
+        return full(record)
 
-    return about_job(state, query, lambda job: (lambda: body(job), _last_change(job, state)))
+    found = about_job(state, query, lambda job: (lambda: body(job), _last_change(job, state)))
+    return replace(found, more_fields=lambda server: call_log_fields(server, query, *records[-1]))
 
 
 @read("/v1/outcome/job/{job_id:.*}", needs=READ_JOB, gives=Outcome)

@@ -54,7 +54,7 @@ async def run_list(server: Server, query: Query) -> Any:
 
 @call("/v1/runs/cause", methods=("GET",), needs=READ_JOB, work=WorkClass.WAITING)
 async def run_cause(server: Server, query: Query) -> Any:
-    """The exception that has failed the `job`; empty if there is none."""
+    """Why the `job` has failed, with its exception; empty for a caller who may not read the logs."""
     run = await find_run(server, job_of(query))
     return {"Cause": await cause_of(server, query, run) if run.job.status == DEAD else ""}
 

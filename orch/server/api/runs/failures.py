@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import re
 import time
-from collections.abc import Sequence
 from typing import Final, final
 
 from msgspec.structs import replace
@@ -13,13 +12,14 @@ from msgspec.structs import replace
 from orch.common.protocols import to_server
 from orch.common.protocols.messages import CallRequest
 from orch.model.jobs.job import Job
-from orch.model.runs.calls import Outcome, OutcomePage
+from orch.model.runs.calls import CancelledItems, Outcome, OutcomePage
 from orch.model.runs.kinds import call_count, is_array, round_of
 from orch.model.runs.summary import Calls, FailureGroup
 from orch.server.api.http.callers import rest
 from orch.server.api.runs.recent import Recent
-from orch.server.api.runs.text import Raised, last_raised, lines_of
+from orch.server.api.runs.text import lines_of
 from orch.server.server import Server
+from orch.task.exception_report import bounded
 
 MAX_SHOWN: Final = 20
 MAX_GROUPS: Final = 200
@@ -39,31 +39,45 @@ class FailureGroups:
 
     def __init__(self) -> None:
         self._calls: set[int] = set()
-        self._groups: dict[Raised, FailureGroup] = {}
+        self._ranges: set[CancelledItems] = set()
+        self._further_items = 0
+        """Of those ranges, beyond the samples in `_calls`."""
+        self._groups: dict[str, FailureGroup] = {}
 
     @property
     def count(self) -> int:
-        return len(self._calls)
+        return len(self._calls) + self._further_items
 
-    def add(self, outcome: Outcome) -> None:
+    def add_cancelled(self, items: CancelledItems) -> None:
+        """A range may come again. Its first items are the samples, and the last sample stands for the rest."""
+        if items in self._ranges:
+            return
+        self._ranges.add(items)
+        *samples, last = items.part(0, MAX_SAMPLE_CALLS).outcomes()
+        for outcome in samples:
+            self.add(outcome)
+        self.add(last, count=items.count - len(samples))
+
+    def add(self, outcome: Outcome, *, count: int = 1) -> None:
         """An outcome may come again. That of a gang's attempt is provisional, and does not count."""
         if not outcome.is_error or outcome.attempt or outcome.call in self._calls:
             return
         self._calls.add(outcome.call)
+        self._further_items += count - 1
         data = outcome.head.partition(b"\n")[2][-TRACEBACK_BYTES:]
-        lines = lines_of(data) or [TOO_LARGE]
-        raised = last_raised(lines) or Raised(lines[-1])
-        kind, colon, message = raised.exception.partition(":")
-        key = Raised(kind + colon + _NUMBER.sub("0", message), raised.frame)
+        # Without an exception, as after a timeout, the worker ends the error with its reason.
+        exception = bounded(outcome.exception) or (lines_of(data) or [TOO_LARGE])[-1]
+        kind, colon, message = exception.partition(":")
+        key = kind + colon + _NUMBER.sub("0", message)
         number = outcome.call if outcome.item_index is None else outcome.item_index
         if key in self._groups:
-            self._groups[key] = _joined(self._groups[key], number, raised.exception)
+            self._groups[key] = _joined(self._groups[key], number, exception, count)
         elif len(self._groups) < MAX_GROUPS:
             self._groups[key] = FailureGroup(
-                count=1,
+                count=count,
                 calls=(number,),
                 example_call=number,
-                exception=raised.exception,
+                exception=exception,
                 traceback=data.decode(errors="replace").rstrip() or TOO_LARGE,
             )
 
@@ -71,12 +85,12 @@ class FailureGroups:
         return tuple(sorted(self._groups.values(), key=lambda group: (-group.count, group.calls))[:MAX_SHOWN])
 
 
-def _joined(group: FailureGroup, call: int, exception: str) -> FailureGroup:
+def _joined(group: FailureGroup, call: int, exception: str, count: int) -> FailureGroup:
     others = group.other_exceptions
     if exception not in (group.exception, *others):
         others = (*others, exception)[:MAX_OTHER_EXCEPTIONS]
     calls = tuple(sorted((*group.calls, call))[:MAX_SAMPLE_CALLS])
-    return replace(group, count=group.count + 1, calls=calls, other_exceptions=others)
+    return replace(group, count=group.count + count, calls=calls, other_exceptions=others)
 
 
 @final
@@ -91,8 +105,11 @@ class _Readers(Recent[tuple[str, str, int, int], _Reader]):
     """A cache of the readers of failed calls, by namespace, job ID, create index and round."""
 
 
-async def _add(outcomes: Sequence[Outcome], *, into: FailureGroups) -> None:
-    for outcome in outcomes:
+async def _add(page: OutcomePage, *, into: FailureGroups) -> None:
+    for items in page.cancelled:
+        into.add_cancelled(items)
+        await rest()
+    for outcome in page.outcomes:
         if outcome.is_error:
             into.add(outcome)
             await rest()
@@ -114,7 +131,7 @@ def _calls(job: Job, page: OutcomePage, groups: FailureGroups, *, is_reading: bo
 async def collected_calls(job: Job, page: OutcomePage) -> Calls | None:
     """From the page that history has kept."""
     groups = FailureGroups()
-    await _add(page.outcomes, into=groups)
+    await _add(page, into=groups)
     return _calls(job, page, groups)
 
 
@@ -122,7 +139,9 @@ async def current_calls(server: Server, job: Job) -> Calls | None:
     """None before a worker has reported. Raises: OrchError."""
 
     async def read(*, counts_only: bool) -> OutcomePage:
-        request = CallRequest(job=(job.namespace, job.id), cursor=reader.cursor, counts_only=counts_only)
+        request = CallRequest(
+            job=(job.namespace, job.id), cursor=reader.cursor, counts_only=counts_only, takes_ranges=True
+        )
         return await server.call_logs.ask(to_server.READ_OUTCOMES, request)
 
     readers = server.api_state.of(_Readers)
@@ -135,6 +154,6 @@ async def current_calls(server: Server, job: Job) -> Calls | None:
             if time.monotonic() > deadline:
                 return _calls(job, page, reader.groups, is_reading=True)
             page = await read(counts_only=False)
-            await _add(page.outcomes, into=reader.groups)
+            await _add(page, into=reader.groups)
             reader.cursor = page.cursor
         return _calls(job, page, reader.groups)

@@ -110,7 +110,7 @@ async def _read(server: Server, job: Job, reader: _Reader, seconds: float) -> No
     async with reader.lock:
         reader.has_more = True
         while reader.has_more:
-            request = CallRequest(job=(job.namespace, job.id), cursor=reader.cursor)
+            request = CallRequest(job=(job.namespace, job.id), cursor=reader.cursor, takes_ranges=True)
             page = await server.call_logs.ask(to_server.READ_OUTCOMES, request)
             for outcome in page.outcomes:
                 if outcome.call in reader.calls:  # a page is read again after a deadline or a change of leader

@@ -20,12 +20,12 @@ from orch.model.jobs.job import DEAD, Job
 from orch.model.jobs.job_history import JobHistory
 from orch.model.jobs.state import OF_OUTCOME, State
 from orch.model.run_data.data_refs import sources_of
-from orch.model.runs.kinds import has_items, has_result, keeps_worker
+from orch.model.runs.kinds import has_calls, has_items, has_result, keeps_worker
 from orch.model.runs.listing import JobListing, ListedJob
 from orch.server.api.http.history import last_state
 from orch.server.api.http.lists import in_time_slices
 from orch.server.api.http.query import Query
-from orch.server.api.runs.causes import cause_of
+from orch.server.api.runs.causes import cause_of, may_see_exceptions
 from orch.server.api.runs.item_counts import read_counts
 from orch.server.api.runs.labels import label_of, may_read_command
 from orch.server.api.runs.selection import Wanted, select
@@ -75,6 +75,7 @@ def _row(state: Snapshot, query: Query, job: Job, status: str, now: int, present
     found = finish(job_condition(state, job, now)) if job.task_groups else None
     options = [task.orch for group in job.task_groups for task in group.tasks if task.orch is not None]
     outputs = job.run.array.outputs if job.run and job.run.array else [path for one in options for path in one.outputs]
+    with_exception = may_see_exceptions(query, job)
     return ListedJob(
         id=job.id,
         namespace=job.namespace,
@@ -90,7 +91,7 @@ def _row(state: Snapshot, query: Query, job: Job, status: str, now: int, present
         gpus=gpu_count(job),
         command=label.command,
         commit=label.commit,
-        cause=condition.cause_of(state, found, now) if found else job.status_description,
+        cause=condition.cause_of(state, found, now, with_exception=with_exception) if found else job.status_description,
         item_count=label.item_count,
         reason=found.outcome.reason if found and found.outcome else None,
         exit_code=found.exit_code if found else None,
@@ -134,11 +135,11 @@ async def _collected_run(server: Server, history: JobHistory) -> Run | None:
 
 
 def _has_details(row: ListedJob, job: Job) -> bool:
-    return row.is_run and (row.state == State.FAILED or row.item_count > 0 or keeps_worker(job))
+    return has_calls(job) and (row.state == State.FAILED or row.item_count > 0 or keeps_worker(job))
 
 
 async def _with_details(server: Server, query: Query, row: ListedJob, run: Run) -> ListedJob:
-    if row.state == State.FAILED:
+    if row.state == State.FAILED and has_calls(run.job):
         row = replace(row, cause=await cause_of(server, query, run) or row.cause)
     page = await read_counts(run.job, server) if has_items(run.job) else None
     if page is None:

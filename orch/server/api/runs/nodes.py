@@ -21,7 +21,7 @@ from orch.model.nodes.node import DOWN
 from orch.model.runs.summary import LogEnd, Resources
 from orch.model.runs.usage import LiveUsage, highest
 from orch.server.api.http.node_proxy import ask_host, opened, parts_of
-from orch.server.api.runs.text import last_raised, lines_of
+from orch.server.api.runs.text import lines_of
 from orch.server.api.summaries.workload import log_task
 from orch.server.server import Server
 
@@ -80,15 +80,14 @@ async def log_end(server: Server, state: Callable[[], Snapshot], job: Job) -> Lo
         return None
     task = log_task(state(), alloc)
     stdout, stderr = await asyncio.gather(*(_tail(server, alloc, task, kind) for kind in ("stdout", "stderr")))
-    error_lines = lines_of(stderr)
-    raised = last_raised(error_lines) if reason_of(alloc) is Reason.EXIT_CODE else None
+    has_failed = reason_of(alloc) is Reason.EXIT_CODE and task in alloc.task_states
     return LogEnd(
         alloc_id=alloc.id,
         alloc_name=alloc.name.removeprefix(f"{job.id}."),
         task=task,
         stdout=tuple(lines_of(stdout)[-LINES:]),
-        stderr=tuple(error_lines[-LINES:]),
-        exception=raised.exception if raised else "",
+        stderr=tuple(lines_of(stderr)[-LINES:]),
+        exception=alloc.task_states[task].exception if has_failed else "",
     )
 
 

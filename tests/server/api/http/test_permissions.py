@@ -71,6 +71,7 @@ ADMITTED = {
     "PUT /v1/calls/submit": SUBMITTERS,
     "PUT /v1/calls/close": SUBMITTERS,
     "PUT /v1/calls/cancel": SUBMITTERS,
+    "PUT /v1/calls/cancel-ranges": SUBMITTERS,
     "GET /v1/history/jobs": {"list-jobs"},
     "GET /v1/history/expiry": READERS,
     "PUT /v1/history/keep": SUBMITTERS,

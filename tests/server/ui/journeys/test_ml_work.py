@@ -218,7 +218,7 @@ async def test_a_collected_job_is_read_only(browser: Browser, tmp_path: Path) ->
             await page.see("failed", row="night")
             await page.audit("jobs-history")
             await page.click("night")
-            await page.see("From history", "Exit Code: 3", "Duration")
+            await page.see("From history", "exited with code 3", "Duration")
             assert await page.evaluate("!control('Purge') && !control('Edit') && !control('Placement')")
             await audit_both_widths(page, "job-history")
             await page.click("Logs")
