@@ -28,6 +28,7 @@ REPORT_BYTES = 2 << 20
 """A report is one HTTP request, which the worker sends before it outgrows this size by more than one outcome."""
 BLOB_BYTES = 8 << 20
 """One chunk of the store. It also bounds the values that wait in the worker's memory, which the calls share."""
+_EXCEPTION = "\0exception:"
 
 
 def _text(head: bytes) -> str:
@@ -36,13 +37,13 @@ def _text(head: bytes) -> str:
 
 def with_exception(traceback: str, exception: str) -> bytes:
     """The data of an error that a call has raised. `exception` has no NUL."""
-    return f"{traceback}\0{exception}".encode(errors="replace")
+    return f"{traceback}{_EXCEPTION}{exception}".encode(errors="replace")
 
 
 def split_error(data: bytes | bytearray) -> tuple[bytes | bytearray, str]:
     """The inverse of `with_exception`. Any other error, such as a timeout, has no exception."""
-    text, separator, exception = data.rpartition(b"\0")
-    return (text, exception.decode()) if separator else (data, "")
+    text, separator, exception = data.rpartition(_EXCEPTION.encode())
+    return (text, exception.decode(errors="replace")) if separator else (data, "")
 
 
 def _files_error(cause: BaseException) -> str:
