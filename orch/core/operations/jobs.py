@@ -24,7 +24,15 @@ from orch.core.state.workloads.holds import dependency_problem, unmet
 from orch.core.state.workloads.job_history import histories
 from orch.core.state.workloads.rejections import rejected_groups
 from orch.model.allocs.alloc import FAILED, DesiredTransition
-from orch.model.command import AllocUpdateDesiredTransition, EvalUpdate, HistoryUpdate, JobDeregister, JobRegister
+from orch.model.command import (
+    AllocUpdateDesiredTransition,
+    EvalUpdate,
+    HistoryUpdate,
+    JobDeregister,
+    JobRegister,
+    ResultKeep,
+)
+from orch.model.command_base import Command
 from orch.model.encoding.codec import pack
 from orch.model.errors import BadRequest, Conflict, Forbidden, JobModified, NotFound, UserError
 from orch.model.jobs.history import JobSubmission
@@ -270,8 +278,7 @@ class DeregisterJob(JobOperation[JobDeregisterResponse]):
     def decide(self, snapshot: Snapshot, context: Context) -> Decision[JobDeregisterResponse]:
         job = snapshot.job(self.namespace, self.job_id)
         if job is None:
-            kept = tuple(key for key in histories(snapshot) if key[:2] == (self.namespace, self.job_id))
-            commands = (HistoryUpdate(purged=kept),) if kept and self.purge else ()
+            commands = _purges_of_history(snapshot, self.namespace, self.job_id, context.now) if self.purge else ()
             return Decision(commands, lambda index: _stopped(0, ""))
         evaluation = None
         if not job.is_template:
@@ -286,6 +293,13 @@ class DeregisterJob(JobOperation[JobDeregisterResponse]):
             awaits_nodes=self.purge,
         )
         return Decision((command,), lambda index: _stopped(index, evaluation.id if evaluation else ""))
+
+
+def _purges_of_history(snapshot: Snapshot, namespace: str, job_id: str, now: int) -> tuple[Command, ...]:
+    """A `HistoryUpdate` spares kept jobs, so a user's purge first ends the keeping."""
+    rows = [row for key, row in histories(snapshot).items() if key[:2] == (namespace, job_id)]
+    releases = (ResultKeep(key=row.key, is_kept=False, time=now) for row in rows if row.is_kept)
+    return (*releases, HistoryUpdate(purged=tuple(row.key for row in rows))) if rows else ()
 
 
 def _stopped(index: int, eval_id: str) -> JobDeregisterResponse:

@@ -60,6 +60,14 @@ def test_a_result_shows_its_expiry_and_one_command_keeps_it(world):
         world.client.put("/v1/history/keep", job="model")
 
 
+def test_a_purge_deletes_a_collected_job_that_is_kept(world):
+    collect(world, "model")
+    key = world.row("model").key
+    cli(world, "job", "keep", "model")
+    world.client.request("DELETE", "/v1/job/model", None, {"purge": "true"})
+    assert not world.parts.server.state().data_records(key)
+
+
 def test_a_collection_spares_a_result_that_history_does_not_have_yet(world, monkeypatch):
     async def postpone(keeper, key):
         keeper._postponed.add(key)
