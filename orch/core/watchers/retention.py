@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import final
 
 from orch.core.state.snapshot import Snapshot
+from orch.core.state.workloads.job_history import awaited_allocs
 from orch.core.watchers.rollout import is_healthy, is_unhealthy
 from orch.core.watchers.successors import may_still_run
 from orch.model.allocs.alloc import COMPLETE, FAILED, LOST, RUN, Allocation
@@ -24,10 +25,11 @@ class Retention:
         self._snapshot = snapshot
         self._holders: dict[tuple[str, str], frozenset[str]] = {}
         self._witnesses: dict[tuple[str, str], frozenset[str]] = {}
+        self._awaited: dict[tuple[str, str], frozenset[str]] = {}
 
     def keeps_alloc(self, alloc: Allocation, job: Job | None) -> bool:
-        """Whether a decision about the allocation's slot would change without the allocation."""
-        if may_still_run(self._snapshot, alloc) or self._sets_deadline(alloc):
+        """Whether a decision about the allocation's slot would change without the allocation, or a log be lost."""
+        if may_still_run(self._snapshot, alloc) or self._sets_deadline(alloc) or self._has_awaited_logs(alloc):
             return True
         node = self._snapshot.node(alloc.node_id)
         if is_on_node(alloc) and node is not None and node.status == READY:  # it holds capacity until its node reports
@@ -76,6 +78,13 @@ class Retention:
         if deployment is None or not deployment.is_undecided or not is_healthy(alloc):
             return False
         return deployment.is_active or self.keeps_deployment(deployment)
+
+    def _has_awaited_logs(self, alloc: Allocation) -> bool:
+        key = (alloc.namespace, alloc.job_id)
+        if key not in self._awaited:
+            job = self._snapshot.job(*key)
+            self._awaited[key] = frozenset() if job is None else awaited_allocs(self._snapshot, job)
+        return alloc.id in self._awaited[key]
 
     def _has_followup(self, alloc: Allocation) -> bool:
         followup = self._snapshot.eval(alloc.followup_eval_id)

@@ -231,7 +231,7 @@ def has_unrecorded_result(state: Snapshot, job: Job) -> bool:
     if row is not None and row.is_purged:
         return False
     if awaits_logs(state, job):
-        return row is None or not is_recorded(state, job, row) or _lacks_logs(state, job, row)
+        return row is None or not is_recorded(state, job, row) or bool(awaited_allocs(state, job))
     has_outputs = (has_generations(job) or array_outputs(job)) and state.data_records(key)
     return bool(has_outputs) and not (row is not None and (row.output_bytes or row.record))
 
@@ -253,13 +253,16 @@ def stores_outcomes(state: Snapshot, job: Job) -> bool:
     return has_calls(job) and not is_array(job) and state.level >= WHOLE_RESULTS_LEVEL
 
 
-def _lacks_logs(state: Snapshot, job: Job, row: JobHistory) -> bool:
-    """A row with a loss may lack logs for good."""
-    if row.loss is not None:
-        return False
+def awaited_allocs(state: Snapshot, job: Job) -> frozenset[str]:
+    """The IDs of the job's allocations whose garbage collection waits, because only their nodes have their logs."""
+    if not (state.table_index(HISTORY) and awaits_logs(state, job)):
+        return frozenset()
+    row = histories(state).get((job.namespace, job.id, job.create_index))
+    if row is not None and (row.is_purged or row.loss is not None):  # such a row may lack logs for good
+        return frozenset()
     saved = saved_allocs(row)
     allocs = state.allocs_by_job(job.namespace, job.id, False)
-    return any(alloc.id[:SHORT_ID] not in saved and has_logs(state, alloc) for alloc in allocs)
+    return frozenset(alloc.id for alloc in allocs if alloc.id[:SHORT_ID] not in saved and has_logs(state, alloc))
 
 
 def _last_segment(state: Snapshot, job: Job) -> int:
