@@ -14,7 +14,8 @@ from orch.model.jobs.job import DEAD, Job
 from orch.model.jobs.job_history import WHOLE_RESULTS_LEVEL, JobHistory, ResultExpiry
 from orch.model.levels import FINALIZE
 from orch.model.options.server import ARCHIVE_RETENTION, HISTORY_RETENTION
-from orch.model.runs.kinds import array_outputs, has_calls, has_result, is_array
+from orch.model.runs.calls import VALUES_PREFIX
+from orch.model.runs.kinds import array_outputs, has_calls, has_item_files, has_result, is_array
 from orch.model.values import DAY
 
 NOTICE: Final = DAY
@@ -101,7 +102,8 @@ def expiry_in(
 def _live_parts(state: Snapshot, job: Job | None, row: JobHistory) -> Iterator[tuple[str, bool]]:
     """What history will have after the job's garbage collection, each part with whether that part is kept."""
     is_whole = state.level >= WHOLE_RESULTS_LEVEL
-    if job is not None and (job.status != DEAD or array_outputs(job) or stored.lasting_records(state, row.key)):
+    has_items = job is not None and (is_whole or is_array(job)) and _may_have_item_files(state, job, row)
+    if job is not None and (job.status != DEAD or has_items or stored.lasting_records(state, row.key)):
         yield "files", True
     if job is not None and has_calls(job):
         is_kept = is_whole or is_array(job)
@@ -117,7 +119,7 @@ def _collected_parts(
     """What the job has had, each part with whether history still has that part."""
     is_archived = has_archived_copy(row, policy)
     records = state.data_records(row.key)
-    has_items = bool(job and array_outputs(job) and records)
+    has_items = job is not None and bool(records) and _may_have_item_files(state, job, row)
     if has_items or any(record.kind == "generation" for record in records) or (is_archived and not records):
         yield "files", True
     elif row.eviction and not is_archived:
@@ -133,6 +135,12 @@ def _collected_parts(
         yield "the start of long logs", False
     if any(piece.is_partial for piece in pieces):
         yield "the last output of a lost node", False
+
+
+def _may_have_item_files(state: Snapshot, job: Job, row: JobHistory) -> bool:
+    """Only the outcomes say which blobs of an array or a map are manifests, and which are values."""
+    has_blobs = any(record.name.startswith(VALUES_PREFIX) for record in state.data_records(row.key))
+    return bool(array_outputs(job)) or (has_item_files(job) and has_blobs)
 
 
 def awaits_notice(row: JobHistory, now: int) -> bool:
