@@ -31,10 +31,12 @@ from orch.model.run_data.stored import INPUT_NAME, Content, DataCommit, DataReco
 from tests.support.state_commands import make_alloc, make_eval, make_job
 
 
-def job_of(name, *, inputs=(), publish=(), after=(), **fields):
-    options = {"Inputs": [f"{ref}:local/{at}" for at, ref in enumerate(inputs)]}
+def job_of(name, *, inputs=(), publish=(), after=(), files=(), group=(), **fields):
+    """`files` are further options of the task, and `group` has further fields of its group."""
+    options = {"Inputs": [f"{ref}:local/{at}" for at, ref in enumerate(inputs)], **dict(files)}
     options["Publish"] = [f"{one}:local/out/{one}" for one in publish]
     groups = [{"Name": "api", "Count": 1, "Tasks": [{"Name": "main", "Driver": "exec", "Orch": options}]}]
+    groups[0].update(group)
     if after:
         fields["Orch"] = {"After": list(after), **fields.get("Orch", {})}
     return make_job(name, kind="batch", TaskGroups=groups, **fields)
@@ -63,7 +65,7 @@ class Log:
         return job_of(name, **{"Namespace": self.namespace, **settings})
 
     def _eval(self, eval_id, name, **fields):
-        return replace(make_eval(eval_id, name, **fields), namespace=self.namespace)
+        return replace(make_eval(eval_id, name, **fields), namespace=self.namespace, type="batch")
 
     def commit(self, job_id, name):
         space = stored.space_of(self.state, self.namespace)

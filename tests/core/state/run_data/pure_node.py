@@ -1,48 +1,75 @@
-"""A task's files in memory, handled by the pure functions with which a node restores, stores and publishes."""
+"""A task's directory, handled by the functions with which a node restores, lists, stores and publishes files."""
 
-from itertools import count
+from msgspec.structs import replace
 
 from orch.core.run_data import tree
-from orch.core.run_data.data_trees import subtree
+from orch.core.run_data.chunks import digest_of
 from orch.core.run_data.manifest import Entry, Kind, Manifest
+from orch.node.run_data.host.scanner import walk
+from orch.node.run_data.tasks.undeclared import find_undeclared, watched_uploads
 
-OUT, CHECKPOINT = b"local/out", b"local/ckpt"
-PATHS = tree.Paths(CHECKPOINT, (OUT,))
-_clock = count(1)
+OUT, CHECKPOINT = b"local/code/out", b"local/code/ckpt"
+SCRATCH = "local/code/tmp"
 
 
-def file_entry(path):
-    return Entry(path, size=1, digest=path.ljust(32)[-32:], chunks=bytes(32))
+def task_path(name):
+    """The path in the task directory of a file that users know by this name."""
+    return f"local/{name}".encode() if name.startswith("home/") else f"local/code/{name}".encode()
+
+
+def file_entry(path, content, contents):
+    """A file of one chunk, which is added to `contents`."""
+    contents[digest := digest_of(content)] = content
+    return Entry(path, size=len(content), digest=digest, chunks=digest)
 
 
 class Disk:
-    """The task directory of one allocation."""
+    """The task directory of one allocation. `contents` has the content of each chunk, by digest."""
 
-    def __init__(self, upload, generation):
-        stored = tree.mapped(generation, PATHS)
-        self.entries, self.listing = {}, {}
+    def __init__(self, root, contents, paths, upload, generation):
+        self._root, self._contents, self._paths, self._entries = root, contents, paths, {}
+        stored = tree.mapped(generation, paths)
         for entry in tree.overlay(upload, stored).values():
-            self._put(entry)
-        uploaded, restored = ({entry.path: entry for entry in one.entries} for one in (upload, stored))
-        self.baseline = tree.Baseline(listing=dict(self.listing), uploaded=uploaded, restored=restored)
-
-    def _put(self, entry):
-        self.entries[entry.path] = entry
-        self.listing[entry.path] = tree.Status(kind=entry.kind, size=entry.size, ctime_ns=next(_clock))
-
-    def write(self, path):
-        self._put(Entry(tree.parent_of(path), Kind.DIRECTORY))
-        self._put(file_entry(path))
-
-    def generation(self):
-        entries = tuple(tree.generation_entries(self.baseline.written(self.listing), self.entries, self.baseline))
-        unchanged = self.listing.keys() - {entry.path for entry in entries}
-        return Manifest(
-            entries=entries,
-            removed=tuple(tree.removed_entries(self.listing, self.baseline)),
-            unchanged=tuple(tree.unchanged_entries(unchanged, self.entries, self.baseline)),
-            checkpoint=CHECKPOINT,
+            if entry.kind is Kind.FILE:
+                self._put(entry.path, contents[entry.digest])
+        declared = {entry.path: entry for entry in upload.below(paths.roots)}
+        others = [entry for entry in upload.entries if entry.path not in declared]
+        self._baseline = tree.Baseline(
+            listing=dict(walk(root, paths.roots)),
+            uploaded=declared,
+            restored={entry.path: entry for entry in stored.entries},
+            other_uploads=tuple(entry.path for entry in others),
+            watched=watched_uploads(root, others),
         )
 
-    def published(self):
-        return subtree(self.generation(), OUT)
+    def _put(self, path, content):
+        file = self._root / path.decode()
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_bytes(content)
+        self._entries[path] = file_entry(path, content, self._contents)
+
+    def write(self, files):
+        for name, content in files.items():
+            self._put(task_path(name), content)
+
+    def undeclared(self, scratch):
+        return find_undeclared(self._root, self._paths.roots, self._baseline, scratch)
+
+    def generation(self, undeclared, *, declares_outputs):
+        baseline, listing = self._baseline, dict(walk(self._root, self._paths.roots))
+        entries = tuple(tree.generation_entries(baseline.written(listing), self._entries, baseline))
+        unchanged = listing.keys() - {entry.path for entry in entries}
+        return replace(
+            undeclared.names(),
+            entries=entries,
+            removed=tuple(tree.removed_entries(listing, baseline)),
+            unchanged=tuple(tree.unchanged_entries(unchanged, self._entries, baseline)),
+            edited=tuple(tree.edited_entries(undeclared.kept, self._entries, baseline)),
+            checkpoint=self._paths.checkpoint,
+            outputs=self._paths.outputs,
+            has_only_published=bool(self._paths.outputs) and not declares_outputs,
+        )
+
+
+def upload_of(files, contents):
+    return Manifest(entries=tuple(file_entry(task_path(name), data, contents) for name, data in files.items()))

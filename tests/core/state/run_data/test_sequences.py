@@ -1,144 +1,148 @@
-"""Random sequences of puts, tags, runs, retries, moves, resumes, purges, deletions and restores, against a plain model.
+"""Random sequences of named data, runs of every kind, limits, time, garbage collection and `keep`, against a model.
 
-The model says which files each version has, and which version each run reads. For new seeds:
+`run_model.py` is the model, and `run_steps.py` has the steps of runs. For new seeds, or from a given first seed:
 
-    python -m tests.core.state.run_data.test_sequences 2000
+    python -m tests.core.state.run_data.test_sequences 2000 [SEED]
 """
 
+import asyncio
 import copy
-import dataclasses
 import sys
 from collections import Counter
-from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
 from random import Random
+from tempfile import TemporaryDirectory
 
 import pytest
 from msgspec.structs import replace
 
-from orch.core.run_data import manifest as manifests
-from orch.core.run_data import restore_plan
+from orch.core.operations.jobs import DeregisterJob
+from orch.core.operations.results import KeepResult
 from orch.core.run_data.data_trees import tree_entries
 from orch.core.run_data.manifest import Manifest
 from orch.core.state.run_data import named_data, stored
 from orch.core.state.snapshots import archive
 from orch.core.state.store import StateStore
-from orch.model.allocs.alloc import TaskState
-from orch.model.command import AllocClientUpdate, ClusterMetadata, RestorePartUpload, StateRestore
-from orch.model.errors import BadRequest, Conflict
+from orch.core.state.workloads.job_history import histories, history_of_job
+from orch.core.watchers import gc
+from orch.core.watchers.results import expiry_in
+from orch.model.command import ClusterMetadata, RestorePartUpload, StateRestore
+from orch.model.errors import BadRequest, Conflict, NotFound
 from orch.model.levels import FORMAT_VERSION
-from orch.model.run_data.generations import by_preference, resume_records
-from orch.model.run_data.named_data import DataVersionCreate, candidate_name
-from orch.model.run_data.stored import INPUT_NAME, RESUME_AFTER, Content, DataCommit, DataRecord, Part
+from orch.model.run_data.named_data import DataVersionCreate
+from orch.model.run_data.stored import INPUT_NAME
+from orch.model.values import DAY, HOUR
 from orch.server.api.backup import pack_parts
-from tests.core.state.run_data.name_log import Log
-from tests.core.state.run_data.pure_node import Disk, file_entry
-from tests.support.state_commands import make_alloc
+from tests.core.state.run_data.log_leader import Leader
+from tests.core.state.run_data.pure_node import file_entry
+from tests.core.state.run_data.run_model import KINDS, PARTS, Model, Version
+from tests.core.state.run_data.run_reader import Reader
+from tests.core.state.run_data.run_steps import NAMES, RunSteps
 
-NAMES = ("corpus", "model")
-STEPS = 30
-DELETED = "deleted"
-
-
-@dataclass
-class Version:
-    files: set
-    inputs: set = field(default_factory=set)
+STEPS = 60
 
 
-@dataclass
-class Run:
-    reference: str
-    publishes: str
-    after: str
-    saves: bool
-    has_upload: bool
-    """Whether `-include` names a file of the published directory."""
-    pin: str = ""
-    resumed: str = ""
-    """The run whose pins this run keeps."""
-    resumes: str = ""
-    """The run whose files this run has yet to get."""
-    files: set = field(default_factory=set)
-    first_files: frozenset = frozenset()
-    """What the run has got from the resumed run."""
-    has_checkpoint: bool = False
-    earlier_inputs: tuple = ()
-    """Latest run first."""
-    status: str = "new"
-    published: str = ""
-    is_purged: bool = False
+class Sequence(RunSteps):
+    def __init__(self, seed, root):
+        self.rng, self.root, self.model = Random(seed), root, Model()
+        self.log = Leader(root / "server", self.rng.choice(({}, {"history.max_jobs": "1"})))
+        self.contents, self.disks, self.read = {}, {}, {}
+        self.reader = Reader(self.log, self.contents)
+        self.backup, self.count, self.seen = None, 0, Counter()
 
-    @property
-    def is_finished(self):
-        return self.status in ("complete", "failed")
-
-
-@dataclass
-class Model:
-    """A purge only hides a run from the users."""
-
-    versions: dict = field(default_factory=dict)
-    numbers: Counter = field(default_factory=Counter)
-    tags: dict = field(default_factory=dict)
-    runs: dict = field(default_factory=dict)
-
-    def add(self, name, version):
-        self.numbers[name] += 1
-        self.versions[ref := f"{name}@{self.numbers[name]}"] = version
-        return ref
-
-    def resolve(self, run):
-        """The version that the run reads; empty while a dependency has yet to publish."""
-        name, _, tag = run.reference.partition("@")
-        earlier = self.runs.get(run.resumed)
-        while earlier is not None:
-            if earlier.reference.startswith(name):
-                return earlier.pin if not earlier.pin or earlier.pin in self.versions else DELETED
-            earlier = self.runs.get(earlier.resumed)
-        found = self.tags.get(name, DELETED) if tag else None
-        ancestor = self.runs.get(run.after)
-        while found is None and ancestor is not None:
-            found = ancestor.published if ancestor.publishes == name else None
-            ancestor = self.runs.get(ancestor.after)
-        if found is None:
-            found = next((ref for ref in reversed(self.versions) if ref.startswith(name)), DELETED)
-        return found if not found or found in self.versions else DELETED
-
-    def continue_from(self, run, earlier):
-        run.resumes, run.files, run.has_checkpoint = "", set(earlier.files), earlier.has_checkpoint
-        run.first_files = frozenset(earlier.files)
-        run.earlier_inputs = (earlier.pin, *earlier.earlier_inputs)
-
-
-class Sequence:
-    def __init__(self, seed):
-        self.rng, self.log, self.model = Random(seed), Log(), Model()
-        self.disks, self.backup, self.count, self.seen = {}, None, 0, Counter()
-
-    def play(self):
-        steps = {self.put: 2, self.tag: 1, self.submit: 5, self.attempt: 10, self.submit_again: 1}
-        steps |= {self.purge: 2, self.delete: 1, self.back_up: 0.5, self.restore: 0.7}
-        for step in (self.put, *self.rng.choices(list(steps), list(steps.values()), k=STEPS)):
+    async def play(self):
+        steps = {self.put: 1.5, self.tag: 1, self.delete: 0.7, self.submit: 5, self.submit_again: 1.5, self.attempt: 10}
+        steps |= {self.change_limit: 2, self.wait: 3, self.log.history_round: 2, self.collect: 3, self.keep: 1.5}
+        steps |= {self.purge: 0.5, self.back_up: 0.4, self.restore: 0.5}
+        for step in (self.put, self.put, *self.rng.choices(list(steps), list(steps.values()), k=STEPS)):
             self.count += 1
-            step()
-            self.check()
+            await step()
+            await self.check()
+        self.log.store.validate()
         return self.seen
 
     def choose(self, condition):
         found = [name for name, run in self.model.runs.items() if not run.is_purged and condition(run)]
         return self.rng.choice(found) if found else ""
 
-    def has_waiting_dependant(self, run):
-        return not run.is_finished and any(self.model.runs.get(one.after) is run for one in self.model.runs.values())
+    # --- limits and time ---------------------------------------------------------------------------------------------
 
-    def commit(self, job_id, *records):
-        place = {"namespace": "default", "job_id": job_id, "job_index": 0}
-        records = tuple(replace(one, space=stored.space_of(self.log.state, "default"), **place) for one in records)
-        self.log.apply(DataCommit(records=records, checked_index=self.log.store.index))
+    @property
+    def limit(self):
+        return self.log.state.namespace("default").policy.max_stored_bytes
 
-    def put(self):
+    @property
+    def usage(self):
+        return stored.usage(self.log.state)["default"]
+
+    async def change_limit(self):
+        self.log.set_limit(self.rng.choice((0, self.usage // 2 + 1, self.usage + self.rng.randrange(1, 4000))))
+        if self.limit:
+            for run in self.model.runs.values():
+                run.failures = {}
+
+    async def fits(self, write):
+        before = self.usage
+        try:
+            await write()
+        except BadRequest as error:
+            if not self.limit or "max_stored_bytes" not in str(error):
+                raise
+            return False
+        assert not self.limit or self.usage <= max(self.limit, before)
+        return True
+
+    async def write(self, write):
+        """A write that the limit rejects succeeds once there is room."""
+        while not await self.fits(write):
+            self.seen["rejected"] += 1
+            self.log.set_limit(max(self.limit, self.usage) + 3000)
+
+    async def wait(self):
+        """For a while, or until just before a run's date."""
+        dates = [run.until - 1 for run in self.model.runs.values() if run.until > self.log.time]
+        self.log.time = self.rng.choice(
+            (self.log.time + HOUR, self.log.time + 8 * DAY, min(dates, default=self.log.time))
+        )
+
+    async def collect(self):
+        for _ in range(self.rng.choice((0, 1, 2, 2))):
+            await self.log.history_round()
+        for command in gc.collect(gc.FORCE, self.log.state, keep=gc.AT_ONCE, now=self.log.time, ids=self.log.new_id):
+            self.log.apply(command)
+        for job_id, run in self.model.runs.items():
+            if not (run.is_purged or run.is_collected or self.log.state.job("default", job_id)):
+                assert run.is_finished
+                run.is_collected = True
+                self.seen[f"{run.kind} collected"] += 1
+
+    async def keep(self):
+        if not (job_id := self.choose(lambda run: run.is_collected) or self.choose(bool)):
+            return
+        run = self.model.runs[job_id]
+        is_undo = bool(run.kept)
+        try:
+            self.log.perform(KeepResult("default", job_id, is_kept=not is_undo))
+        except BadRequest, NotFound:
+            assert not run.promised(self.log.time)
+            self.seen["too late to keep"] += 1
+            return
+        run.kept = frozenset() if is_undo else run.promised(self.log.time) | claimed(await self.expiry(run))
+        self.seen["undo" if is_undo else "keep"] += 1
+
+    async def purge(self):
+        if job_id := self.choose(lambda run: run.is_finished):
+            self.log.perform(DeregisterJob(job_id=job_id, purge=True))
+            self.model.runs[job_id].is_purged = True
+            self.seen["purge"] += 1
+
+    # --- named data --------------------------------------------------------------------------------------------------
+
+    async def put(self):
         name, file = self.rng.choice(NAMES), f"put-{self.count}"
-        self.commit("upload 1", record(INPUT_NAME, "input", Manifest(entries=(file_entry(file.encode()),))))
+        files = Manifest(entries=(file_entry(file.encode(), b"data", self.contents),))
+        await self.write(partial(self.log.commit_manifest, "upload 1", INPUT_NAME, files, self.contents))
         versions = [int(ref.partition("@")[2]) for ref in self.model.versions if ref.startswith(name)]
         follows = self.rng.choice((0, *versions))
         command = DataVersionCreate(namespace="default", name=name, upload="upload 1", follows=follows)
@@ -148,15 +152,15 @@ class Sequence:
             self.seen["overtaken"] += 1
             command = replace(command, follows=versions[-1])
         self.log.apply(command)
-        self.model.add(name, Version({file}))
+        self.model.add(name, Version({file: b"data"}))
 
-    def tag(self):
+    async def tag(self):
         if self.model.versions:
             name, _, number = (ref := self.rng.choice(list(self.model.versions))).partition("@")
             self.log.tag(name, "best", int(number))
             self.model.tags[name] = ref
 
-    def delete(self):
+    async def delete(self):
         if not self.model.versions:
             return
         name, _, number = (ref := self.rng.choice(list(self.model.versions))).partition("@")
@@ -167,160 +171,100 @@ class Sequence:
         self.log.delete(name, int(number))
         del self.model.versions[ref]
 
-    def send(self, job_id, run):
-        after, publish = filter(None, [run.after]), filter(None, [run.publishes])
-        self.log.submit(job_id, inputs=[run.reference], publish=list(publish), after=list(after))
+    # --- backups -----------------------------------------------------------------------------------------------------
 
-    def submit(self):
-        rng, job_id = self.rng, f"job{self.count}"
-        after = self.choose(lambda run: run.status != "failed") if rng.random() < 0.7 else ""
-        reference = rng.choice(NAMES) + rng.choice(("", "", "", "@best"))
-        run = Run(reference, rng.choice((*NAMES, "")), after, *(rng.random() < 0.5 for _ in range(2)))
-        if rng.random() < 0.4 and (source := rng.choice((after, self.choose(lambda run: run.is_finished)))):
-            request = DataRecord(name=RESUME_AFTER, content=Content(size=len(source), inline=source.encode()))
-            self.commit(job_id, *resume_records(self.best_generation(source)), *[request] * bool(after))
-            run.resumes = run.resumed = source
-            if self.model.runs[source].is_finished:
-                self.model.continue_from(run, self.model.runs[source])
-            self.seen["resume after" if run.resumes else "resume"] += 1
-        run.pin = self.model.resolve(run)
-        if run.pin == DELETED:
-            with pytest.raises(BadRequest):
-                self.send(job_id, run)
-            return
-        self.seen["kept pin"] += run.pin != self.model.resolve(dataclasses.replace(run, resumed=""))
-        self.send(job_id, run)
-        self.model.runs[job_id] = run
-
-    def submit_again(self):
-        """An unchanged job file changes nothing for a job that has started."""
-        if job_id := self.choose(lambda run: run.status == "running"):
-            self.send(job_id, run := self.model.runs[job_id])
-            self.seen["moved name"] += self.model.resolve(run) != run.pin
-
-    def inherited(self, job_id):
-        owner = stored.owner_of(self.log.state, ("default", job_id))
-        return next(iter(stored.generations(self.log.state, owner, "resume")), ())
-
-    def best_generation(self, job_id):
-        own = stored.generations(self.log.state, stored.owner_of(self.log.state, ("default", job_id)))
-        return next(iter(by_preference(own, self.inherited(job_id))), ())
-
-    def may_start(self, run):
-        return not run.is_finished and (not run.after or self.model.runs[run.after].status == "complete")
-
-    def attempt(self):
-        if not (job_id := self.choose(self.may_start)):
-            return
-        run = self.model.runs[job_id]
-        assert self.log.state.job_hold("default", job_id) is None
-        if run.status == "new":
-            self.log.start(job_id)
-            run.status = "running"
-        disk = self.run_program(job_id, run)
-        if not run.has_checkpoint:
-            self.seen["start over"] += run.files != run.first_files
-            run.files = set(run.first_files)
-        run.files.add(f"part-{self.count}")
-        files = {*run.files, *["uploaded"] * run.has_upload}
-        run.has_checkpoint |= run.saves
-        ending = self.rng.choice(("retry", "move", "complete", "complete", "failed"))
-        self.seen[ending] += 1
-        if ending == "move":
-            del self.disks[job_id]
-        elif ending == "complete" or (ending == "failed" and not self.has_waiting_dependant(run)):
-            self.finish(job_id, ending, disk, Version(files, {run.pin, *run.earlier_inputs}))
-
-    def run_program(self, job_id, run):
-        generation = manifests.merge(decoded(self.best_generation(job_id)) or [Manifest()])
-        if not restore_plan.has_checkpoint(generation):
-            self.disks.pop(job_id, None)
-            generation = manifests.merge(decoded(self.inherited(job_id)) or [Manifest()])
-        if job_id not in self.disks:
-            uploads = [file_entry(b"local/out/uploaded")] * run.has_upload
-            self.disks[job_id] = Disk(Manifest(entries=tuple(uploads)), generation)
-        disk = self.disks[job_id]
-        disk.write(b"local/out/part-%d" % self.count)
-        if run.saves:
-            disk.write(b"local/ckpt/step")
-        part = Part(slot="main", attempt=1, number=self.count, origin="exit")
-        inputs = named_data.lineage_of(self.log.state, self.log.state.job("default", job_id))
-        self.commit(job_id, record(part.name, "generation", disk.generation(), part=part, inputs=inputs))
-        return disk
-
-    def finish(self, job_id, status, disk, version):
-        run, (alloc,) = self.model.runs[job_id], self.log.state.allocs_by_job("default", job_id)
-        run.status = status
-        if status == "complete" and run.publishes:
-            self.commit(job_id, record(candidate_name(run.publishes, alloc.id, 1), "input", disk.published()))
-            run.published = self.model.add(run.publishes, version)
-        states = {"main": TaskState(state="dead", failed=status == "failed")}
-        self.log.apply(
-            AllocClientUpdate(alloc=(make_alloc(alloc.id, job_id, client_status=status, task_states=states),))
-        )
-        for other in self.model.runs.values():
-            other.pin = other.pin or self.model.resolve(other)
-            if other.resumes == job_id:
-                self.model.continue_from(other, run)
-
-    def purge(self):
-        if job_id := self.choose(lambda run: run.is_finished):
-            self.log.purge(job_id)
-            self.model.runs[job_id].is_purged = True
-            self.seen["purge"] += 1
-
-    def back_up(self):
+    async def back_up(self):
         with pack_parts(archive.dump(self.log.store)(), index=self.log.store.index, term=9).file as file:
-            self.backup = file.read(), copy.deepcopy(self.model)
+            self.backup = file.read(), copy.deepcopy(self.model), dict(self.log.printed)
 
-    def restore(self):
-        """Into a new cluster, whose nodes have no files."""
+    async def restore(self):
+        """Into a new cluster, whose nodes have only the logs."""
         if self.backup is None:
             return
+        data, model, printed = self.backup
         store = StateStore()
         store.apply(1, ClusterMetadata(cluster_id="new", level=FORMAT_VERSION))
-        store.apply(2, RestorePartUpload(upload_id="u", number=0, data=self.backup[0]))
+        store.apply(2, RestorePartUpload(upload_id="u", number=0, data=data))
+        self.log.run_data.close()
         self.log.store = store.after_restore(3, StateRestore(upload_id="u", parts=1))
-        self.model, self.disks = copy.deepcopy(self.backup[1]), {}
+        self.log.elect()
+        self.model, self.log.printed, self.disks, self.read = copy.deepcopy(model), dict(printed), {}, {}
         self.seen["restore"] += 1
 
-    def check(self):
+    # --- checks ------------------------------------------------------------------------------------------------------
+
+    async def check(self):
         state, found = self.log.state, {}
         for version in named_data.versions(state).values():
-            (files,) = decoded(named_data.records_of(state, version))
-            listing = {entry.path.decode() for entry in tree_entries([files])}
-            found[version.label] = Version(listing, set(version.inputs))
+            entries = tree_entries(self.reader.manifests(named_data.records_of(state, version)))
+            found[version.label] = Version(self.reader.files(entries), set(version.inputs))
         assert found == self.model.versions
         for job_id, run in self.model.runs.items():
-            assert run.is_purged or self.log.inputs(job_id) == [run.pin or run.reference], job_id
+            if run.is_purged:
+                assert not state.data_records(run.key), job_id
+                continue
+            assert run.is_collected or self.log.inputs(job_id) == [run.pin or run.reference], job_id
+            await self.check_parts(run)
+
+    async def expiry(self, run):
+        row = history_of_job(self.log.state, *run.key[:2])
+        job = self.log.state.job(*run.key[:2])
+        if job is None and row is not None and row.record is not None and row.record.is_readable:
+            job = (await self.log.pieces.record(row)).versions[0]
+        return expiry_in(self.log.state, job, row, self.log.pieces.policy, self.log.time)
+
+    async def check_parts(self, run):
+        state = self.log.state
+        allocs = [alloc_id for alloc_id in run.logs if state.alloc(alloc_id)]
+        sources = state.data_records(run.key), histories(state).get(run.key), allocs, run.is_collected, dict(run.logs)
+        if run.key not in self.read or self.read[run.key][0] != sources:  # otherwise a read gives the same
+            self.read[run.key] = sources, await self.reader.whole_parts(run)
+        whole, expiry = self.read[run.key][1], await self.expiry(run)
+        promised = run.promised(self.log.time)
+        assert whole >= promised | claimed(expiry), (whole, run, expiry)
+        if run.is_finished and promised == PARTS and expiry.stored:
+            assert "files" in expiry.stored, (run, expiry)
+            assert not expiry.gone, (run, expiry)
+        if run.is_finished and self.log.time < run.until and not expiry.is_kept:
+            assert expiry.time >= run.until, (run, expiry)
+        run.until = max(run.until, expiry.time)
+        self.seen["evicted"] += whole != PARTS
+        self.seen["checkpoint evicted"] += whole == PARTS - {"checkpoint"}
 
 
-def record(name, kind, manifest, **fields):
-    data = manifests.encode(manifest)
-    content = Content(size=len(data), inline=data)
-    return DataRecord(name=name, kind=kind, content=content, file_bytes=manifest.file_bytes, **fields)
+def claimed(expiry):
+    """The parts that `orch job keep` says it keeps."""
+    parts = PARTS.intersection(expiry.stored)
+    if "files" in parts and "checkpoint" not in expiry.gone:
+        parts |= {"checkpoint"}
+    if "logs" in parts and not any("the start of long logs" in part for part in expiry.gone):
+        parts |= {"whole logs"}
+    return parts
 
 
-def decoded(records):
-    return [manifests.decode(one.content.inline) for one in records]
-
-
-def play(seeds):
+async def play(seeds):
     seen = Counter()
     for seed in seeds:
-        try:
-            seen += Sequence(seed).play()
-        except BaseException as error:
-            error.add_note(f"in Sequence({seed})")
-            raise
+        with TemporaryDirectory() as directory:
+            sequence = Sequence(seed, Path(directory))
+            try:
+                seen += await sequence.play()
+            except BaseException as error:
+                error.add_note(f"in step {sequence.count} of seed {seed}")
+                raise
+            finally:
+                sequence.log.run_data.close()
     return seen
 
 
-def test_versions_and_pins_agree_with_the_model():
-    attempts = {"retry", "move", "start over", "resume", "resume after"}
-    assert play(range(100)).keys() >= {*attempts, "kept pin", "overtaken", "moved name", "purge", "restore"}
+def test_versions_pins_and_what_runs_keep_agree_with_the_model():
+    events = ("retry", "drain", "stopped", "complete", "collected")
+    runs = {f"{kind} {event}" for kind in KINDS for event in events}
+    names = {"resume", "resume after", "kept pin", "overtaken", "moved name"}
+    limits = {"rejected", "other files left", "evicted", "checkpoint evicted", "keep", "undo", "too late to keep"}
+    assert {*runs, *names, *limits, "start over", "purge", "restore"} <= asyncio.run(play(range(64, 84))).keys()
 
 
 if __name__ == "__main__":
-    first = Random().randrange(1 << 40)
-    print(f"from seed {first}:", dict(play(range(first, first + int(sys.argv[1])))))
+    first = int(sys.argv[2]) if sys.argv[2:] else Random().randrange(1 << 40)
+    print(f"from seed {first}:", dict(sorted(asyncio.run(play(range(first, first + int(sys.argv[1])))).items())))
