@@ -7,6 +7,7 @@
 
 import asyncio
 import copy
+import os
 import sys
 from collections import Counter
 from functools import partial
@@ -257,7 +258,9 @@ async def play(seeds):
     return seen
 
 
-def test_versions_pins_and_what_runs_keep_agree_with_the_model():
+def test_versions_pins_and_what_runs_keep_agree_with_the_model(monkeypatch):
+    for name in ("fsync", "fdatasync"):  # no step loses power, and the waits would double the test's time
+        monkeypatch.setattr(os, name, lambda _: None, raising=False)
     events = ("retry", "drain", "stopped", "complete", "collected")
     runs = {f"{kind} {event}" for kind in KINDS for event in events}
     names = {"resume", "resume after", "kept pin", "overtaken", "moved name"}
