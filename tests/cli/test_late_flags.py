@@ -7,7 +7,7 @@ import pytest
 
 def commands(run, line):
     ran = run(*shlex.split(line))
-    assert (ran.code, ran.out) == (1, "")
+    assert (ran.code, ran.out) == (125 if line.startswith("run") else 1, "")
     return [text.removeprefix("  orch ") for text in ran.err.splitlines() if text.startswith("  ")]
 
 

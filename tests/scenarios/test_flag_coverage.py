@@ -148,7 +148,7 @@ NAMED: Final = {
     "sdk/test_run_environment.py::test_a_workspace_member_gets_its_lock_siblings_extras_and_groups": (
         "run -extra -group, shell -extra -group -python"
     ),
-    "sdk/test_run_environment.py::test_a_project_gets_its_python_and_a_plain_script_is_warned": "run -python",
+    "sdk/test_run_environment.py::test_a_script_and_a_project_get_their_python": "run -python",
     "sdk/test_attempts.py::test_a_requeued_script_continues_from_its_checkpoint_without_a_retry": (
         "run -requeue-on-exit-code"
     ),

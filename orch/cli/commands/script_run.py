@@ -105,11 +105,11 @@ def _interrupted_by_sigterm() -> Iterator[None]:
 
 
 def _run_job_file(call: Call) -> int:
-    call.failure_code = None  # the exit codes are those of `job run`
     if wrong := [flag.name for flag in FLAGS if call.has(flag.name)]:
         raise Failure(f"-{wrong[0]} applies only to programs, and {call.args[0]} is a job file")
     if len(call.args) > 1:
         raise call.usage_error("Pass one job file; for a command, write `orch run -- COMMAND`")
+    call.failure_code = None  # the exit codes are those of `job run`
     return job_run.run.run(call) or 0
 
 

@@ -75,7 +75,7 @@ def read(run, monkeypatch):
         "t.py -h -help --help",
         "t.py -- -gpus 1",
         "t.py -n 3 -u -e -d -o x -m y",
-        "t.py -verbose -json -var x",
+        "t.py -verbose -var x",
         "T.PY",
         "'my script.py'",
     ],
@@ -178,7 +178,7 @@ def test_the_name_makes_a_job_file_and_flags_may_follow_it(read, name):
 )
 def test_errors(run, line, error):
     ran = run("run", *shlex.split(line))
-    assert ran.code == 1 and error in ran.err
+    assert ran.code == 125 and error in ran.err
 
 
 def test_a_program_of_the_path_may_look_like_a_file(read, tmp_path, monkeypatch):

@@ -9,7 +9,6 @@ from contextlib import ExitStack
 
 import pytest
 
-from orch.model.options.server import HISTORY_LOG_KB
 from orch.model.util.sizes import MIB
 from orch.server.api.connections import connection_limits
 from tests.common.limits.site import CLIENT_SLOTS, DISK_MB, SLOTS, Site
@@ -44,7 +43,7 @@ def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
             images = stack.enter_context(small_disk(disk.with_name("images"), 60))
             daemon = stack.enter_context(PrivateDaemon(data_root=images))
             options |= {"driver.allowlist": "raw_exec,python,docker", "docker.endpoint": daemon.address}
-        server_options = {"acl_enabled": "1", "http_body_memory_mb": "64", HISTORY_LOG_KB.name: "512"}
+        server_options = {"acl_enabled": "1", "http_body_memory_mb": "64"}
         yield Site(stack.enter_context(threaded_cluster(disk, server_options=server_options, options=options)), disk)
 
 

@@ -15,10 +15,10 @@ def test_a_generation_exists_only_once_every_rank_has_committed(single):
     assert single.generations() == [{"shard0": b"step 1", "shard1": b"step 1"}]
 
 
-def test_the_two_newest_and_the_oldest_recent_generation_stay_and_a_delayed_commit_is_dropped(single):
-    for number in (1, 2, 4, 5, 3):
+def test_the_three_newest_and_the_oldest_recent_generation_stay_and_a_delayed_commit_is_dropped(single):
+    for number in (1, 2, 4, 5, 6, 3):
         single.store({"step": b"%d" % number}, number)
-    assert single.generations() == [{"step": b"5"}, {"step": b"4"}, {"step": b"1"}]
+    assert single.generations() == [{"step": b"6"}, {"step": b"5"}, {"step": b"4"}, {"step": b"1"}]
 
 
 def test_equal_content_is_stored_once_within_a_namespace_only(single):

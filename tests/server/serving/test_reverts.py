@@ -12,8 +12,8 @@ def release(code, most):
     return document
 
 
-@cases("has_succeeded, most", after_the_ranges_deployment=(True, 4), during_the_ranges_deployment=(False, 2))
-def test_a_revert_restores_the_range_of_the_last_stable_version(has_succeeded, most, monkeypatch):
+@cases("has_succeeded", after_the_ranges_deployment=True, during_the_ranges_deployment=False)
+def test_a_revert_keeps_the_range_that_was_set_last(has_succeeded, monkeypatch):
     world = LoneReplica()
     world.submit(release("good", 2))
     if has_succeeded:
@@ -27,4 +27,4 @@ def test_a_revert_restores_the_range_of_the_last_stable_version(has_succeeded, m
     canaries = trial.task_groups[world.job("chat").task_groups[0].name].placed_canaries
     world.write((set_health(world.state, trial.id, unhealthy=canaries, now=world.now, ids=world.ids),))
     reverted = world.job("chat")
-    assert (reverted.meta["code"], reverted.endpoint.max_replicas) == ("good", most)
+    assert (reverted.meta["code"], reverted.endpoint.max_replicas) == ("good", 4)

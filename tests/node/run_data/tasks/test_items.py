@@ -60,6 +60,8 @@ class Node(Memory):
             self.upload = sender.finish(Manifest(entries=tuple(entries)), "input", "input")
         self.hook = ItemsHook(self.context)
         self.hook._notices = SimpleNamespace(tell=self.told.append, print=self.told.append, resolve=lambda _: None)
+        transfer = SimpleNamespace(remote=self, begin=lambda *_: None, advance=lambda _: None)
+        self.hook._storing = lambda *_, **__: nullcontext(transfer)
         self.hook._is_watching = True
         self.description = self.ask("describe", paths=[])
 
