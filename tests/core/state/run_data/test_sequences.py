@@ -42,6 +42,8 @@ from tests.core.state.run_data.run_reader import Reader
 from tests.core.state.run_data.run_steps import NAMES, RunSteps
 
 STEPS = 60
+SEEDS = (6, 13, 27, 31, 52, 64, 73, 74, 77, 83)
+"""Chosen so that few sequences reach each kind of step. Choose again after a change to the steps."""
 
 
 class Sequence(RunSteps):
@@ -265,7 +267,7 @@ def test_versions_pins_and_what_runs_keep_agree_with_the_model(monkeypatch):
     runs = {f"{kind} {event}" for kind in KINDS for event in events}
     names = {"resume", "resume after", "kept pin", "overtaken", "moved name"}
     limits = {"rejected", "other files left", "evicted", "checkpoint evicted", "keep", "undo", "too late to keep"}
-    assert {*runs, *names, *limits, "start over", "purge", "restore"} <= asyncio.run(play(range(64, 84))).keys()
+    assert {*runs, *names, *limits, "start over", "purge", "restore"} <= asyncio.run(play(SEEDS)).keys()
 
 
 if __name__ == "__main__":
