@@ -1,6 +1,7 @@
 """What a script or a CI job learns of a run's end: `orch wait`, exit codes, `-json`, and SIGTERM."""
 
 import json
+import shlex
 import signal
 from pathlib import Path
 
@@ -41,7 +42,7 @@ def test_the_first_run_without_success_gives_the_code(member):
 
 def test_a_timeout_leaves_the_run_going_and_a_stop_is_no_failure_of_the_program(member):
     job_id = detached(member, "-gpus 64 true")
-    assert "Timed out, and the run continues" in member(f"wait -timeout 10ms {job_id}", code=125).err
+    assert "Timed out, and the run continues" in member(shlex.join(["wait", "-timeout", "10ms", job_id]), code=125).err
     assert member.cluster.job(job_id).state()["State"] == "cannot fit"
     member(f"cancel {job_id}")
     assert member(f"wait {job_id}", code=125).err == f"{job_id}: stopped\n"
@@ -63,7 +64,7 @@ def test_four_commands_print_one_record(member):
     write(Path(), {"corpus/a": "1"})
     member("data put corpus corpus")
     words = "-input corpus:in -output out -publish model:out sh -c 'echo hello; mkdir out; cp in/a out'"
-    ran = member(f"run {SMALL} -json {words}")
+    ran = member(" ".join(["run", "-json", SMALL, words]))
     record = json.loads(ran.out)
     assert "hello\n" in ran.err
     assert (record["State"], record["ExitCode"], record["Cause"]) == ("succeeded", 0, "")
