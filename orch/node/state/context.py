@@ -132,6 +132,8 @@ class TaskContext:
         """The boot of the host in which the task last started, or else in which its allocation arrived."""
         self.transfer_steps = 0
         """Grows while the task's run data is transferred or awaited, so that the task does not count as quiet."""
+        self.waiting_steps: set[object] = set()
+        """The steps of transfers that have reported a problem, and are still repeated."""
         self.quiet_for = 0
         """The threshold of quiet time that this agent has seen the task reach."""
         self.namespace_index: int | None = None

@@ -16,6 +16,7 @@ from orch.core.run_data.lineage import UNDECLARED
 from orch.model.errors import Unavailable
 from orch.model.run_data.generations import id_of
 from orch.model.values import SECOND
+from orch.node.run_data.tasks.transfers import Notices
 from orch.node.task_hooks import items
 from orch.node.task_hooks.items import ItemsHook
 from orch.node.task_hooks.results import ResultsHook
@@ -100,6 +101,22 @@ def test_a_result_waits_for_room(runs, start, ask):
     task = start(ResultsHook)
     free_room_after_a_wait(runs, task, 5000)
     assert ask(task, noise(9000)).startswith("200 ")
+    assert task.messages()[-1] == "The worker has stored its results"
+
+
+def test_stored_files_do_not_end_the_problem_of_a_result_that_still_waits(runs, start, ask):
+    task = start(ResultsHook)
+    runs.limit(5000)
+
+    def store_files_and_raise_limit(_):
+        if any("max_stored_bytes" in text for text in task.messages()):
+            runs.before_request = lambda _: None
+            Notices(task.context).resolve("The files are stored")
+            runs.limit(0)
+
+    runs.before_request = store_files_and_raise_limit
+    assert ask(task, noise(9000)).startswith("200 ")
+    assert "The files are stored" not in task.messages()
     assert task.messages()[-1] == "The worker has stored its results"
 
 

@@ -76,9 +76,9 @@ class Notices:
             context.note(events.store_failure(text))
 
     def resolve(self, text: str) -> None:
-        """End the problem, if there is a problem."""
+        """End the problem, if there is a problem, unless another transfer of the task still waits."""
         with self._lock:
-            if self._reported_at or self._marker.exists():
+            if (self._reported_at or self._marker.exists()) and not self._context.waiting_steps:
                 self._reported_at.clear()
                 self._marker.unlink(missing_ok=True)
                 self.print(text)
@@ -174,6 +174,12 @@ class Transfer:
         self._check()
 
     def _retry[T](self, step: Callable[[], T]) -> T:
+        try:
+            return self._repeat(step)
+        finally:
+            self._context.waiting_steps.discard(step)
+
+    def _repeat[T](self, step: Callable[[], T]) -> T:
         began = time.monotonic()
         while True:
             self._raise_if_cancelled()
@@ -191,6 +197,7 @@ class Transfer:
                 if self._is_optional and isinstance(error, BadRequest | DiskFull):
                     raise
                 if seconds >= TOLERATED_SECONDS:
+                    self._context.waiting_steps.add(step)
                     self._notices.problem(self._waiting_text, f"{self._waiting_text}: {error}")
             jitter = JITTER.uniform(0.5, 1.0)  # all ranks of a gang fail at the same moment
             self.pause(jitter * min(0.2 + seconds / 4, MAX_BACKOFF_SECONDS))

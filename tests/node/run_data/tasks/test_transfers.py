@@ -34,7 +34,9 @@ def test_a_transfer_gives_up_and_meanwhile_counts_as_activity(monkeypatch, error
     began = clock.now
     closing = SimpleNamespace(is_set=lambda: False, wait=clock.sleep)
     shared = SimpleNamespace(servers=SimpleNamespace(ask_store=ask_store), closing=closing)
-    context = SimpleNamespace(alloc=SimpleNamespace(alloc=make_alloc("a")), shared=shared, transfer_steps=0)
+    context = SimpleNamespace(
+        alloc=SimpleNamespace(alloc=make_alloc("a")), shared=shared, transfer_steps=0, waiting_steps=set()
+    )
     notices = SimpleNamespace(problem=lambda *_: None, tell=None)
     transfer = Transfer(context, notices, "waits", lambda waited: waited >= 100, **settings)
     with transfer, pytest.raises(type(error)):
@@ -52,7 +54,9 @@ def test_a_transfer_that_has_ended_repeats_nothing():
 
     closing = SimpleNamespace(is_set=lambda: False, wait=lambda _: pytest.fail("the step is repeated"))
     shared = SimpleNamespace(servers=SimpleNamespace(ask_store=ask_store), closing=closing)
-    context = SimpleNamespace(alloc=SimpleNamespace(alloc=make_alloc("a")), shared=shared, transfer_steps=0)
+    context = SimpleNamespace(
+        alloc=SimpleNamespace(alloc=make_alloc("a")), shared=shared, transfer_steps=0, waiting_steps=set()
+    )
     with Transfer(context, SimpleNamespace(tell=None), "waits", lambda _: False) as transfer:
         pass
     with pytest.raises(Unavailable):
