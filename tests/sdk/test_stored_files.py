@@ -8,7 +8,7 @@ import pytest
 from orch.common.run_data.remote import Remote
 from orch.core.run_data.chunks import digest_of
 from orch.core.run_data.manifest import PACKED_BYTES, Entry, Kind
-from orch.model.errors import NotFound, Timeout
+from orch.model.errors import Forbidden, NotFound, Timeout
 from orch.sdk.jobs.stored_files import Wanted, files_note, take
 from tests.sdk.spaces import in_code, texts_below
 from tests.support.cases import cases
@@ -174,6 +174,20 @@ def test_the_note_after_a_download_of_edits_still_names_the_lost_changes(space):
     space.store(edited=(EDIT,), unstored=in_code("gone"), unstored_count=1)
     note = take(space.client, space.key, Wanted("edits"), None).note
     assert note.endswith("only on the node: gone") and "book.ipynb" not in note
+
+
+@cases("wanted", outputs=Wanted(), new_files=Wanted("new files"), a_path=Wanted(paths=["a"]), all=Wanted(paths=["."]))
+def test_files_that_the_token_may_not_read_are_not_reported_as_absent(space, wanted):
+    space.register()
+    space.store(hidden_edits=2, outputs=())
+    with pytest.raises(Forbidden, match=r"its 2 file\(s\) that no -output names need a token with read-fs"):
+        take(space.client, space.key, wanted, None)
+
+
+def test_a_list_of_no_files_does_not_recommend_itself(space):
+    space.register()
+    with pytest.raises(NotFound, match=r"has stored no files$"):
+        take(space.client, space.key, Wanted(paths=["."]), None)
 
 
 def test_all_files_of_a_run_without_outputs_are_its_outputs(space, tmp_path, caplog):

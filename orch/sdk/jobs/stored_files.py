@@ -211,11 +211,13 @@ class _Stored:
         return Tree(written).where(lambda _, entry: _is_edit(entry) == (kind == "edits"))
 
     def select(self) -> Tree:
-        """Raises: NotFound for a path that the job has not stored."""
+        """Raises: NotFound for a path that the job has not stored; Forbidden if the token hides all wanted files."""
         wanted = self._wanted
         items = self._items  # which also rejects item directories where they mean nothing
         tree = self._tree(wanted.kind)
         if not wanted.paths:
+            if not (_has_changes(tree) or (wanted.kind == "outputs" and self._has_declared_outputs)):
+                self._check_hidden("the wanted files")
             return tree
         if wanted.kind == "outputs":
             tree = overlay([self._tree("checkpoint"), self._trees[Role.CHANGES], tree])
@@ -227,13 +229,29 @@ class _Stored:
         for candidate in (path, normal_path(f"{self._run.get('Directory') or '.'}/{path}")):
             if index.has(candidate):
                 return candidate
+        self._check_hidden(shown(path) if path else "the wanted files")
         among = "" if self._wanted.kind == "outputs" else f" in its {self._wanted.kind}"
         advice = f"`{shell_command('orch job outputs -list', self._job[1], '.')}` lists the stored files"
+        if not path:
+            raise _NoSuchPath(f"job {self._job[1]!r} has stored no files{among}")
         if path in self._not_stored:
             advice = "the run has created, changed or deleted it only on its node"
         elif nearest := index.nearest(path):
             advice = f"the nearest {'names are' if len(nearest) > 1 else 'name is'} {listed(nearest)}"
-        raise _NoSuchPath(f"job {self._job[1]!r} has stored nothing at {shown(path or '.')}{among}: {advice}")
+        raise _NoSuchPath(f"job {self._job[1]!r} has stored nothing at {shown(path)}{among}: {advice}")
+
+    @property
+    def _hidden_count(self) -> int:
+        """How many files the API has left out for this token."""
+        return sum(manifest.hidden_edits for manifest in self._files.manifests)
+
+    def _check_hidden(self, missing: str) -> None:
+        """Raises: Forbidden if what is missing may be among the hidden files."""
+        if self._hidden_count and self._wanted.kind != "checkpoint":
+            raise Forbidden(
+                f"cannot read {missing} of job {self._job[1]!r}: its {self._hidden_count} file(s) that no -output "
+                "names need a token with read-fs"
+            )
 
     def write(self, tree: Tree, directory: Path, warn: Callable[[str], None]) -> list[str]:
         owner = JobOwner(job_id=self._job[1])
@@ -318,7 +336,7 @@ class _Stored:
         if names:
             unnamed = sum(manifest.not_stored.total - len(manifest.not_stored.paths) for manifest in manifests)
             yield f"Created, changed or deleted only on the node: {listed(names, len(names) + unnamed)}"
-        if hidden := sum(manifest.hidden_edits for manifest in manifests):
+        if hidden := self._hidden_count:
             yield f"The run edited or created {hidden} other file(s), which only a token with read-fs may download"
 
 
