@@ -19,7 +19,7 @@ from orch.sdk.launch.settings.array_items import check_max_parallel
 from orch.sdk.launch.settings.array_tables import DELIMITERS, parse_table
 from orch.sdk.launch.settings.run_checks import check_settings, item_stop, timeout_seconds
 from orch.sdk.launch.settings.run_data_settings import DataSettings
-from orch.sdk.launch.settings.run_inputs import inside, output_name
+from orch.sdk.launch.settings.run_inputs import declared_name, output_name
 from orch.task.items import item_plan
 from orch.task.plan import Plan
 
@@ -142,7 +142,7 @@ def _outputs(root: Path, outputs: Iterable[str | Path]) -> list[str]:
 
 
 def _checkpoint(root: Path, checkpoint: str | Path | None) -> str:
-    name = "" if checkpoint is None else inside(root, checkpoint, "the checkpoint directory")
+    name = "" if checkpoint is None else declared_name(root, checkpoint, "the checkpoint directory")
     if name == "." or (root / name).is_file():
         raise BadRequest("a checkpoint is a directory inside the working directory, such as ckpt/")
     return name

@@ -15,7 +15,7 @@ from orch.model.run_data.data_refs import ITEMS, DataRef, Input, Publish
 from orch.sdk.client import api
 from orch.sdk.client.sync_client import Client
 from orch.sdk.launch.settings.nearest_names import suggesting_names
-from orch.sdk.launch.settings.run_inputs import inside
+from orch.sdk.launch.settings.run_inputs import declared_name
 from orch.sdk.launch.transfers import listed
 from orch.sdk.launch.uploads.git_state import git_names
 from orch.sdk.launch.uploads.project_files import PLACEHOLDERS
@@ -91,7 +91,7 @@ def _project_files(root: Path, path: str) -> list[str]:
 
 
 def _below(root: Path, path: str, what: str) -> str:
-    name = inside(root, path, what)
+    name = declared_name(root, path, what)
     if name == ".":
         raise BadRequest(f"{what} must be inside the working directory, such as data/, and not that directory itself")
     return name

@@ -25,9 +25,23 @@ def inside(root: Path, given: str | Path, what: str) -> str:
     return path.relative_to(root).as_posix()
 
 
+def declared_name(root: Path, given: str | Path, what: str) -> str:
+    """As `inside`, for a path at which a node stores or puts files. Raises: BadRequest.
+
+    The node would look in a directory named `~`, while the program uses its home.
+    """
+    name = inside(root, given, what)
+    if "~" in Path(name).parts:
+        raise BadRequest(
+            f"{what} {given} is in the run's home: use a path in the working directory. "
+            "A run without -output also keeps the files of its home"
+        )
+    return name
+
+
 def output_name(root: Path, given: str | Path) -> str:
-    """As `inside`. A pattern is rejected now, because the run would fail only after its work. Raises: BadRequest."""
-    name = inside(root, given, "the output")
+    """A pattern is rejected now, because the run would fail only after its work. Raises: BadRequest."""
+    name = declared_name(root, given, "the output")
     if _is_pattern(root, name):
         raise BadRequest(f"the output {given} is a pattern: name each file or a directory, or no output to keep all")
     return name

@@ -26,7 +26,7 @@ from orch.sdk.launch.settings import run_inputs
 from orch.sdk.launch.settings.run_checks import check_settings
 from orch.sdk.launch.settings.run_data_settings import DataSettings
 from orch.sdk.launch.settings.run_devices import device_settings
-from orch.sdk.launch.settings.run_inputs import Volume, inside, output_name
+from orch.sdk.launch.settings.run_inputs import Volume, declared_name, output_name
 from orch.sdk.launch.settings.run_names import command_line, new_job_id
 from orch.sdk.launch.settings.run_variables import SECRET_BLOCK, RunVariables, env_files_of, variables_of
 from orch.sdk.launch.settings.secret_arguments import withhold_arguments
@@ -217,7 +217,7 @@ class RunOptions:
         if self.settings.get("publish") and not (is_single or is_array):
             raise BadRequest("a map publishes nothing, because its calls return values: use an array of commands")
         names = [output_name(self.root, one) for one in outputs]
-        own = None if checkpoint is None else inside(self.root, checkpoint, "the checkpoint directory")
+        own = None if checkpoint is None else declared_name(self.root, checkpoint, "the checkpoint directory")
         if "." in (*names, own):
             raise BadRequest("an output or a checkpoint is a path inside the working directory, such as out/")
         if own and (self.root / own).is_file():

@@ -448,6 +448,22 @@ def test_an_output_is_no_pattern(tmp_path, name, is_pattern):
             assert check()
 
 
+@cases(
+    "settings",
+    an_output={"outputs": ["~/results"]},
+    a_checkpoint={"checkpoint": "~/ckpt"},
+    a_published_path={"publish": ["model:~/model"]},
+    an_input={"inputs": ["corpus:~/data"]},
+    an_output_of_an_array={"array": "0-1", "outputs": ["~/results"]},
+    a_checkpoint_of_an_array={"array": "0-1", "checkpoint": "~/ckpt"},
+    from_a_subdirectory={"root": "..", "checkpoint": "~/ckpt"},
+)
+def test_a_declared_path_in_the_home_is_rejected_before_the_work(run, tmp_path, settings):
+    write(tmp_path, {"project/main.py": ""})
+    with pytest.raises(BadRequest, match="is in the run's home: use a path in the working directory"):
+        run(working_dir=tmp_path / "project", **settings)
+
+
 def test_a_timeout_may_have_days():
     assert timeout_seconds("1d12h") == 36 * 3600
 
