@@ -21,7 +21,7 @@ from tests.support.state_commands import make_alloc
     full_disk=(DiskFull("full"), {}, 100),
     limit_without_waiting=(BadRequest("limit"), {"waits_for_quota": False}, 0),
     outage_without_waiting_for_the_limit=(Unavailable("away"), {"waits_for_quota": False}, 100),
-    outage_of_an_optional_transfer=(Unavailable("away"), {"is_optional": True}, 60),
+    outage_of_an_optional_transfer=(Unavailable("away"), {"is_optional": True}, 100),
     limit_of_an_optional_transfer=(BadRequest("limit"), {"is_optional": True}, 0),
     full_disk_of_an_optional_transfer=(DiskFull("full"), {"is_optional": True}, 0),
 )
