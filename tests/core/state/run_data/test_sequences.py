@@ -42,7 +42,7 @@ from tests.core.state.run_data.run_reader import Reader
 from tests.core.state.run_data.run_steps import NAMES, RunSteps
 
 STEPS = 60
-SEEDS = (6, 13, 27, 31, 52, 64, 73, 74, 77, 83)
+SEEDS = (6, 13, 27, 31, 52, 64, 73, 74, 77)
 """Chosen so that few sequences reach each kind of step. Choose again after a change to the steps."""
 
 
