@@ -148,6 +148,8 @@ class Row(NamedTuple):
     """The reason of an allocation that the job's outcome does not name."""
 
 
+CAUSES: Final = {"signal": "killed by signal 9", "oom": "out of memory at its limit of", "limit": "time limit"}
+"""What a wait says where an outcome has the text of Nomad's event."""
 ROWS: Final = {
     "success": Row(batch(task("true")), Reason.SUCCESS, 0, status="complete"),
     "sidecar": Row(batch(task("true"), SIDECAR), Reason.SUCCESS, 0, status="complete"),
@@ -271,7 +273,7 @@ def _assert_surfaces(name: str, client: Client, run: Run, monkeypatch: pytest.Mo
 
     assert handle.outcome() == outcome
     if row.code:
-        with pytest.raises(OrchError, match=f"will not be complete.*{row.says}"):
+        with pytest.raises(OrchError, match=f"will not be complete.*{CAUSES.get(name, row.says)}"):
             handle.wait("complete", 30)
     else:
         handle.wait("complete", 30)

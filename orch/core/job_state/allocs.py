@@ -96,7 +96,14 @@ def _in_words(alloc: Allocation, task: str, event: TaskEvent, *, with_exception:
 
 
 def _last_exit(task: TaskState) -> TaskEvent | None:
-    return next((event for event in reversed(task.events) if event.type == "Terminated"), None)
+    """The first exit after the last start. That exit gives the reason, whatever a stop reports later."""
+    found = None
+    for event in reversed(task.events):
+        if event.type == "Terminated":
+            found = event
+        elif found is not None and event.type in ("Started", "Restarting"):
+            break
+    return found
 
 
 def _memory_limit(alloc: Allocation, task: str) -> str:

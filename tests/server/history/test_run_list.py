@@ -215,7 +215,7 @@ def test_the_servers_count_jobs_allocations_and_failures(empty_world):
     counted = wait_until(running)
     assert counted["Jobs"] == {"dead": 2, "running": 1}
     assert counted["Allocations"] == {"complete": 1, "failed": 1, "running": 1}
-    assert [failure["Why"] for failure in counted["Failures"]] == ["Exit Code: 3"]
+    assert [failure["Why"] for failure in counted["Failures"]] == ["exited with code 3"]
     gauges = world.client.get("/v1/ui/gauges").data
     assert {f"nomad.{name}" for name in QUEUES} <= gauges.keys() and gauges["nomad.raft.appliedIndex"] > 0
 

@@ -7,7 +7,7 @@ from heapq import nlargest
 from typing import Final
 
 from orch.core.broker.order import queue_reasons
-from orch.core.job_state.allocs import crash_loop
+from orch.core.job_state.allocs import crash_loop, describe_end
 from orch.core.state.rows.steps import Steps, batches
 from orch.core.state.snapshot import Snapshot
 from orch.model.allocs.alloc import PENDING, RUNNING, Allocation
@@ -92,5 +92,5 @@ def _count_queued(state: Snapshot) -> Steps[int]:
 def _failure(alloc: Allocation, now: int) -> str:
     """Empty unless the allocation has recently failed or is in a crash loop."""
     if has_failed(alloc) and alloc.modify_time > now - RECENT and (how := termination_of(alloc)) is not None:
-        return how.message
+        return describe_end(alloc, how)
     return crash_loop(alloc, now) if alloc.client_status in (PENDING, RUNNING) else ""
