@@ -22,7 +22,7 @@ async def test_from_the_overview_to_the_cause_and_its_log(page: Page, api: Secur
     await sign_in(page, api.root, "")
     await page.see("crash loop", "restarted 3 times", "exited with code 2", row="crasher")
     await page.see("failed", "exited with code 3", row="etl")
-    await page.see("failed", "max_run_duration", row="slow")
+    await page.see("failed", "reached its time limit", row="slow")
     await page.wait("document.querySelector('[href$=jobs] + .badge')?.innerText >= 3")
     await page.wait("control('1 crash loop')?.href.endsWith('jobs?status=crash+loop')")
     await page.audit("overview")
