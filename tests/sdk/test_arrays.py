@@ -69,7 +69,7 @@ def test_the_command_line_runs_lists_and_retries_an_array(running, project):
 
     jobs = len(running.cluster.client.get("/v1/jobs").data)
     rejected = run("run", "-array", "9-1", "--", "./simulate")
-    assert (rejected.returncode, "ends before its start" in rejected.stderr) == (1, True)
+    assert (rejected.returncode, "ends before its start" in rejected.stderr) == (125, True)
     assert len(running.cluster.client.get("/v1/jobs").data) == jobs
 
 

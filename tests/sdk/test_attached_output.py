@@ -117,7 +117,7 @@ def test_a_revoked_member_learns_that_the_job_keeps_running(running, tmp_path):
     token = operator.put("/v1/acl/token", {"Type": "management"}).data
     with attached(tmp_path, running.address, token["SecretID"]) as process:
         operator.delete(f"/v1/acl/token/{token['AccessorID']}")
-        assert process.wait(30) == 1
+        assert process.wait(30) == 125
     (job,) = (job for job in operator.jobs() if job["Status"] == "running")
     errors = (tmp_path / "err").read_text()
     assert f"Job {job['ID']} keeps running" in errors and errors.count("No more output") <= 1

@@ -6,7 +6,7 @@ status small -- sh -c 'kill -KILL $$'
 status small -- absent-program
 #> 127
 status small absent.py
-#> 1
+#> 125
 status small -time-limit 1s -- sleep 100
 #> 124
 status small -output absent -- true
@@ -14,9 +14,9 @@ status small -output absent -- true
 
 ## invalid_run
 status small -priority 1000 -- true
-#> 1
+#> 125
 status small -node-pool absent -- true
-#> 1
+#> 125
 
 ## own_flags
 echo 'import sys; print(*sys.argv[1:])' > show.py
@@ -94,9 +94,9 @@ awk '/^Status/ { print $3 } /^ID +=/ { print NR }' status.txt
 #> dead
 
 ## mkdir_parameter
-create_volume extra 'purpose = "models"' > response.txt
-grep -o 'ignores "purpose"' response.txt
-#> ignores "purpose"
+create_volume extra 'purpose = "models"' 2> response.txt || true
+grep -o 'does not know "purpose"' response.txt
+#> does not know "purpose"
 
 ## network_modes
 cat > namespace.hcl <<END

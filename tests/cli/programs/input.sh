@@ -94,6 +94,6 @@ write_reader
 python - <<END
 import os, subprocess, orch
 job = subprocess.check_output("orch run -detach reader.py idle".split(), stdin=os.pipe()[0], text=True)
-print(*orch.job(job.strip()).wait("complete").logs())
+print(*orch.job(job.strip()).logs(follow=True, stderr=True))
 END
-#> idle []
+#> cannot read the run's standard input: the input was not sent to the run; submit the run with -stdin, or with </dev/null

@@ -339,7 +339,7 @@ def history(site: Site) -> None:
         if sum(bool(row.logs) for row in histories(state).values() if row.job_id in jobs) < len(jobs):
             return []
         policy = replace(site.server.history.policy, max_mb=0.3)
-        return [key[1] for key in trim(state, policy, {}, now=site.server.clock.now()).evicted]
+        return [key[1] for key in trim(state, policy, now=site.server.clock.now()).evicted]
 
     assert until(lambda: site.cluster.read(evicted)) in ([jobs[1]], [jobs[2]])
 
