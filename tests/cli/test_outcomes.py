@@ -38,7 +38,7 @@ def test_batch_jobs_show_their_outcome(run: Run, tmp_path: Path) -> None:
     assert statuses(run, "nomad")["o-bad"] == "dead"
     assert re.search(r"o-bad .* dead +\d", run("job", "status", "o-", program="nomad").err)
     assert "= dead (failed)\n" in run("job", "status", "o-late").out
-    assert "max_run_duration" in run("overview").out
+    assert "reached its time limit" in run("overview").out
 
     fixed = run("job", "run", "-logs", job(tmp_path, "o-bad", "echo fixed"))
     assert (fixed.code, fixed.out.count("main |")) == (0, 1)
