@@ -24,7 +24,7 @@ class CertificateFiles(TypedDict):
 def fetch_certificate(token: str, address: str) -> CertificateFiles | None:
     """None until the upgrade from servers that issue no certificates is finalized. Raises: Rejected."""
     body = json.dumps({"Token": token, "Address": address}).encode()
-    response = request_if_present("PUT", "/v1/runs/ray-certificate", body)
+    response = request_if_present("PUT", "/v1/runs/certificate", body)
     if response is None:
         return None
     issued = json.loads(response)

@@ -1,4 +1,4 @@
-"""What the CLI and the web UI show of runs, and certificates for `-ray`. These routes are no stable API."""
+"""What the CLI and the web UI show of runs, and certificates for gangs. These routes are no stable API."""
 
 from __future__ import annotations
 
@@ -72,26 +72,26 @@ async def run_summary(server: Server, query: Query) -> Any:
     return msgspec.to_builtins(await summarize(server, query, await find_run(server, job_of(query))))
 
 
-class RayMember(Record):
-    """A node of a private Ray, with that Ray's token."""
+class GangMember(Record):
+    """A node of a private Ray or of a Slurm script, with the token that the gang's members share."""
 
     token: str
     address: str
 
 
-@call("/v1/runs/ray-certificate", needs=OWN_JOB)
-async def issue_ray_certificate(server: Server, query: Query) -> Any:
+@call("/v1/runs/certificate", needs=OWN_JOB)
+async def issue_certificate(server: Server, query: Query) -> Any:
     """The CA that follows from the caller's own token, and a key and certificate for its address. Nothing is stored.
 
     A run's launcher has only the standard library, and cannot issue these itself.
     Below the level, the route is absent as on an older server, so that all members of a gang get one answer.
     """
-    member = query.read(RayMember)
+    member = query.read(GangMember)
     if not (member.token and is_ip_address(member.address)):
         raise BadRequest("a certificate needs a Token, and an IP address in Address")
     await server.replica.read_barrier()
     if server.state().level < TLS_LEVEL:
-        raise NotFound("a private Ray has TLS only once the upgrade is finalized")
+        raise NotFound("a gang gets certificates only once the upgrade is finalized")
     subjects = sorted({"localhost", "127.0.0.1", "::1", member.address})
     ca, key, certificate = host_certificates(member.token.encode(), subjects)
     return {"CA": ca, "Key": key, "Certificate": certificate}

@@ -67,7 +67,7 @@ ADMITTED = {
     "DELETE /v1/blobs": SUBMITTERS,
     "GET /v1/calls": FILE_READERS,
     "PUT /v1/calls": set(),
-    "PUT /v1/runs/ray-certificate": set(),
+    "PUT /v1/runs/certificate": set(),
     "PUT /v1/calls/submit": SUBMITTERS,
     "PUT /v1/calls/close": SUBMITTERS,
     "PUT /v1/calls/cancel": SUBMITTERS,

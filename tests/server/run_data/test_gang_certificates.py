@@ -1,4 +1,4 @@
-"""The certificates that the servers derive for the private Ray of a run."""
+"""The certificates that the servers derive for the members of a gang."""
 
 from ipaddress import ip_address
 
@@ -11,7 +11,7 @@ from orch.server.api.routes import runs
 
 
 def issued(world, token="secret", address="10.0.0.1"):
-    data = world.client.put("/v1/runs/ray-certificate", {"Token": token, "Address": address}, job="train").data
+    data = world.client.put("/v1/runs/certificate", {"Token": token, "Address": address}, job="train").data
     return [x509.load_pem_x509_certificate(data[name].encode()) for name in ("CA", "Certificate")]
 
 
