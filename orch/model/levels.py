@@ -28,6 +28,7 @@ ADDED: Final[frozenset[str]] = frozenset(
         "ClusterIdentity.tls_index",
         "DataVersionCreate.follows",
         "DesiredTransition.completes_job",
+        "DesiredTransition.job_failure",
         "Evaluation.wanted_workers",
         "JobOptions.run",
         "JobOptions.rerun",

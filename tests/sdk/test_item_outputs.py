@@ -19,7 +19,7 @@ from orch.model.runs.item_records import Span
 from orch.sdk.array import item_outputs
 from orch.sdk.client import api
 from orch.sdk.jobs.handle import JobHandle
-from orch.sdk.jobs.stored_files import UnwrittenOutput, Wanted, take
+from orch.sdk.jobs.stored_files import Wanted, take
 from orch.task.items.item_record import Head
 from tests.sdk.spaces import packed, texts_below
 from tests.support import run_blocks
@@ -108,14 +108,10 @@ def test_a_checkpoint_or_a_generation_of_an_array_is_an_ordinary_download(space,
     assert sizes_of(space, generation=first) == {"out/a": 5}
 
 
-def test_an_output_that_no_item_wrote_is_an_error_once_all_have_succeeded(space, tmp_path):
-    register(space, 2, outputs=("out", "model.pt"))
+def test_an_output_that_no_item_wrote_is_named(space, tmp_path):
+    register(space, 1, outputs=("out", "model.pt"))
     finish(space, [0], {"0/out/deep/r": "zero"})
-    assert download(space, tmp_path / "early")[1] == ["Warning: no item has written the output model.pt"]
-    finish(space, [1], {})
-    with pytest.raises(UnwrittenOutput, match=r"has written the output model\.pt"):
-        download(space, tmp_path / "late")
-    assert texts_below(tmp_path / "late") == {"out/deep/r": "zero"}
+    assert download(space, tmp_path)[1] == ["Warning: no item has written the output model.pt"]
 
 
 def test_an_item_without_an_outcome_gives_the_files_of_its_last_interruption(space, tmp_path):

@@ -75,11 +75,24 @@ def test_a_rejected_command_fails_a_script_that_would_go_on(submit, tmp_path, li
     assert error in done.stderr
 
 
-def test_an_ignored_command_does_nothing_but_a_missing_output_fails_an_array(submit):
-    flags = ("-slurm-ignore=module", "-slurm-ignore=exclusive", "-output=out")
+def test_an_ignored_command_does_nothing(submit):
+    flags = ("-slurm-ignore=module", "-slurm-ignore=exclusive")
     done = submit("-a 1 --exclusive", "set -e; module load gcc; echo went on", *flags)
-    assert (done.returncode, done.stdout) == (125, "went on\n")
-    assert "has written the output out" in done.stderr
+    assert (done.returncode, done.stdout) == (0, "went on\n"), done.stderr
+
+
+def test_an_array_fails_if_no_item_writes_an_output(submit, two_nodes, tmp_path):
+    done = submit("-a 1-2", "echo > other", "-name=idle", "-output=out", "-output=other")
+    assert done.returncode == 1, done.stderr
+    assert "Error: no item has written the output out" in done.stderr
+    assert (tmp_path / "other.item-2").exists()
+    (job,) = (job["ID"] for job in two_nodes.cluster.client.get("/v1/jobs").data if job["ID"].startswith("idle"))
+    waited = cli(two_nodes, tmp_path, "wait", job)
+    assert waited.returncode == 1
+    assert "no item has written the output out" in waited.stdout + waited.stderr
+    after = cli(two_nodes, tmp_path, "run", "-memory=200MiB", f"-after={job}", "echo", "ran")
+    assert (bool(after.returncode), after.stdout) == (True, "")
+    assert job in after.stderr
 
 
 def test_a_stop_reaches_each_task_once(two_nodes, tmp_path):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import os
 import sys
 import time
@@ -17,10 +18,11 @@ from orch.cli.commands.named_data import name_published
 from orch.cli.failure import Failure
 from orch.cli.runs.run_hints import hint_for
 from orch.model.errors import OrchError
-from orch.model.jobs.state import OWN_FAILURE
+from orch.model.jobs.state import OWN_FAILURE, State
 from orch.model.spec.python.run_settings import ProgramSettings
 from orch.sdk.array.item_results import Item
 from orch.sdk.function.results import RemoteError
+from orch.sdk.jobs import job_text
 from orch.sdk.jobs.handle import JobHandle
 from orch.sdk.jobs.stored_files import files_note
 from orch.sdk.progress_bar import ProgressBar
@@ -72,9 +74,20 @@ def follow_array(call: Call, job: JobHandle, settings: ProgramSettings) -> int:
         call.warn(f"{sweep.total - display.done} items did not finish: {unfinished}")
     if display.failed or unfinished:
         call.warn(f"`{call.command_for('job retry', job.id)}` runs the items without success again")
+    elif call.texts("output") and (code := _await_outcome(call, job)):
+        return code
     else:
         name_published(call, job)
     return max(display.exit_code, job.state()["ExitCode"] or OWN_FAILURE) if unfinished else display.exit_code
+
+
+def _await_outcome(call: Call, job: JobHandle) -> int:
+    """All items have succeeded, but the servers fail an array that lacks an output. Returns the exit code."""
+    state = next(state for state in job._watch("complete", math.inf, time.monotonic()) if state["ExitCode"] is not None)
+    if state["State"] != State.FAILED:
+        return 0
+    call.warn(f"Error: {state['Cause']}{job_text.evidence(job.client, state, state['Cause'])}")
+    return state["ExitCode"] or OWN_FAILURE
 
 
 def _left_note(job: JobHandle, top: Path, declared: Sequence[str]) -> str:

@@ -30,6 +30,13 @@ def changes_by_item(manifest: Manifest, declared: Sequence[str]) -> dict[int, li
     return _by_item(files, b"", lambda path: bool(roots) and not (path + b"/").startswith(roots))
 
 
+def unwritten(declared: Sequence[str], written: Iterable[bytes]) -> list[str]:
+    """The declared outputs that neither are nor contain one of the written paths."""
+    paths = set(written)
+    present = paths | ancestors(paths)
+    return [name for name in declared if name.encode("utf-8", "surrogateescape") not in present]
+
+
 def _roots(declared: Sequence[str]) -> tuple[bytes, ...]:
     return tuple(f"{name}/".encode("utf-8", "surrogateescape") for name in declared)
 

@@ -127,7 +127,8 @@ class DesiredTransition(Record, gc=False):
 
     `reason` is the `termination.Reason` to record when the allocation is stopped for `migrate`, and `cause` is its
     message. `dismissed` marks a worker that the leader has told to exit while other workers still had calls.
-    `completes_job` marks the worker at whose exchange all items of the job had succeeded.
+    `completes_job` marks the worker at whose exchange all items of the job had succeeded, and `job_failure` says
+    why that job has failed nevertheless.
     """
 
     migrate: bool | None = None
@@ -139,6 +140,7 @@ class DesiredTransition(Record, gc=False):
     cause: str | None = None
     dismissed: bool | None = None
     completes_job: bool | None = None
+    job_failure: str | None = None
 
 
 class AllocDeploymentStatus(Record, gc=False):

@@ -14,10 +14,10 @@ from msgspec.structs import replace
 from orch.common.run_data.remote import Remote
 from orch.common.run_data.transfer import read_content, read_generation
 from orch.core.run_data import manifest as manifests
-from orch.core.run_data.item_manifests import changes_by_item, outputs_by_item, with_item_names
+from orch.core.run_data.item_manifests import changes_by_item, outputs_by_item, unwritten, with_item_names
 from orch.core.run_data.manifest import Entry, Manifest, Role
 from orch.core.run_data.stored_trees import Tree, tree_of
-from orch.core.run_data.tree import ancestors, is_within
+from orch.core.run_data.tree import is_within
 from orch.formats.run_data.listed_blocks import ListedBlocks
 from orch.model.errors import NotFound
 from orch.model.responses.job_blocks import ArrayRun
@@ -66,17 +66,11 @@ class ItemOutputs:
         self.not_stored: list[str] = []
         """The other files for which the store had no room."""
         self._indexes: set[int] = set()
-        self._has_failures = False
         outputs, changes = self._finished()
         interrupted = self._interrupted(generations) if len(self._indexes) < array["Items"] else []
         self._interrupted_items = sorted({output.item for output in interrupted})
         outputs += interrupted
-        paths = {output.entry.path for output in outputs}
-        present = set(map(decoded, paths | ancestors(paths)))
-        self._unwritten = [name for name in self.declared if name not in present]
-        has_succeeded = len(self._indexes) == array["Items"] and not self._has_failures
-        self.missing = self._unwritten if has_succeeded else []
-        """The declared outputs that no item has written, although all items have succeeded."""
+        self._unwritten = unwritten(self.declared, (output.entry.path for output in outputs))
         self._has_directories = item_directories or bool(array.get("ItemDirectories"))
         entries = self._renamed(outputs)
         self.tree = _checked_tree(entries)
@@ -104,7 +98,7 @@ class ItemOutputs:
                 f"Several items wrote {listed(sorted({self.written_as[name] for name in renamed}))}, so each file has "
                 f"its item's index in the name, as in {shown(renamed[0])}; -item-directories keeps the names"
             )
-        if self._unwritten and not self.missing:
+        if self._unwritten:
             yield f"Warning: no item has written the output {listed(self._unwritten)}"
 
     def _finished(self) -> tuple[list[_Output], list[_Output]]:
@@ -117,7 +111,6 @@ class ItemOutputs:
             except ValueError:
                 raise self._reader.contents.damaged() from None
             self._indexes.add(index)
-            self._has_failures |= outcome.is_error
             if blob:
                 by_blob.setdefault(blob, []).append(index)
             elif outcome.item_index is not None:

@@ -81,8 +81,6 @@ def take(
         names = [] if directory is None else stored.write(tree, directory, warn)
         for warning in stored.warnings(tree):
             warn(warning)
-        if directory is not None:
-            stored.check_outputs()
         note = "" if wanted.paths else stored.note(wanted.kind)
         return Taken(tree, note, names, is_found=bool(wanted.paths) or _has_changes(tree))
 
@@ -114,10 +112,6 @@ def _with_stored[T](client: Client, job: JobKey, wanted: Wanted, use: Callable[[
 
 class _NoSuchPath(NotFound):
     """Unlike a missing chunk, this is no reason to start again."""
-
-
-class UnwrittenOutput(_NoSuchPath):
-    """All items of an array have succeeded without writing a declared output. The other files are downloaded."""
 
 
 @final
@@ -266,14 +260,6 @@ class _Stored:
         if note := mlflow_stores.download_note(directory, names):
             warn(note)
         return names
-
-    def check_outputs(self) -> None:
-        """A node fails a single run that lacks an output, but no worker knows what the other items wrote."""
-        wanted = self._wanted
-        if self._items is not None and self._items.missing and wanted.kind == "outputs" and not wanted.paths:
-            raise UnwrittenOutput(
-                f"no item of job {self._job[1]!r} has written the output {listed(self._items.missing)}"
-            )
 
     def warnings(self, tree: Tree) -> Iterator[str]:
         """Why the tree's files may not be what the user expects."""

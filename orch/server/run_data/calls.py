@@ -63,7 +63,7 @@ from orch.model.scheduling.evaluation import ALLOC_STOP
 from orch.model.values import SECOND
 from orch.server.consensus.replica import Replica
 from orch.server.rpc.router import Router
-from orch.server.run_data import item_publishing, stored_outcomes
+from orch.server.run_data import item_outputs, item_publishing, stored_outcomes
 from orch.server.run_data.call_arguments import CallArguments
 from orch.server.run_data.idle_workers import IdleWorker
 from orch.server.run_data.store import RunDataStore
@@ -102,7 +102,8 @@ class _Log:
     failing_worker: str = ""
     """The worker that was told to fail, because calls have failed."""
     publishing: asyncio.Task[None] | None = None
-    """Outlasts the request that started it, which may time out first."""
+    checking_outputs: asyncio.Task[str] | None = None
+    """Both outlast the request that started them, which may time out first."""
     kept: IdleWorker | None = None
     arguments: CallArguments | None = None
     """Both only for the job of a kept worker."""
@@ -201,7 +202,7 @@ class CallLogs:
         return Grant(cancelled=entry.cancelled if entry else ())
 
     async def _count_workers(self, log: _Log, job: Job, worker_id: str) -> None:
-        """Have the job's workers follow its calls, and record the job's success."""
+        """Have the job's workers follow its calls, and record the end of its items."""
         worker = self._replica.store.snapshot().alloc(worker_id)
         if worker is None or (worker.namespace, worker.job_id) != log.owner[:2]:
             return
@@ -209,7 +210,7 @@ class CallLogs:
         if log.counting is None or log.counting.done():
             log.counting = self._store.spawn(count.follow(worker))
         if log.queue.succeeded == log.queue.total and not item_publishing.lacks_candidates(self._store, job):
-            await count.record_success(job, worker)
+            await count.record_end(job, worker, lambda: self._check_outputs(log, job))
 
     def _search_for_room(self) -> None:
         """Have the idle kept workers yield for as long as jobs wait."""
@@ -352,6 +353,12 @@ class CallLogs:
         if log.publishing is None or log.publishing.done():
             log.publishing = self._store.spawn(item_publishing.commit_candidates(self._store, job, self._results(log)))
         await asyncio.shield(log.publishing)
+
+    async def _check_outputs(self, log: _Log, job: Job) -> str:
+        """Why the job fails although its items have succeeded; empty if it does not."""
+        if log.checking_outputs is None or log.checking_outputs.done():
+            log.checking_outputs = self._store.spawn(item_outputs.failure_of(self._store, job, self._results(log)))
+        return await asyncio.shield(log.checking_outputs)
 
     async def _results(self, log: _Log) -> AsyncIterator[Outcome]:
         for name in tuple(log.reports):

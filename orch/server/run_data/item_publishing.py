@@ -10,27 +10,25 @@ import asyncio
 import os
 import posixpath
 from collections import defaultdict
-from collections.abc import AsyncIterator, Collection, Sequence
+from collections.abc import AsyncIterator, Sequence
 from typing import Final
 
 from msgspec.structs import replace
 
 from orch.common.run_data.transfer import Sender
-from orch.core.run_data import manifest as manifests
 from orch.core.run_data import protocol
 from orch.core.run_data.data_trees import published_tree
-from orch.core.run_data.item_manifests import outputs_by_item, with_item_names
+from orch.core.run_data.item_manifests import with_item_names
 from orch.core.run_data.manifest import Entry, Manifest
-from orch.model.errors import BadRequest, DataLost
+from orch.model.errors import BadRequest
 from orch.model.jobs.job import Job
 from orch.model.jobs.run import ArrayRun
 from orch.model.run_data.data_refs import ITEMS, Publish, published_by, tasks_of
 from orch.model.run_data.named_data import candidate_name, items_writer
 from orch.model.run_data.stored import DataRecord
-from orch.model.runs.arrays import holds_items
 from orch.model.runs.calls import Outcome
-from orch.model.runs.item_records import decode_head
 from orch.model.runs.kinds import is_array, kind_of
+from orch.server.run_data.item_outputs import head_of, read_outputs
 from orch.server.run_data.store import RunDataStore
 
 MAX_ENTRIES: Final = 1_000_000
@@ -57,21 +55,16 @@ def _root(publish: Publish) -> str:
 
 async def commit_candidates(store: RunDataStore, job: Job, outcomes: AsyncIterator[Outcome]) -> None:
     """`outcomes` are those of all items, which have succeeded. Raises: BadRequest, DataLost, SystemFailure."""
-    owner = job.namespace, job.id, job.create_index
     items: defaultdict[str, set[int]] = defaultdict(set)
     async for outcome in outcomes:
-        try:
-            head = decode_head(outcome.head)
-        except ValueError:
-            raise DataLost(f"the record of an item of job {job.id!r} is damaged") from None
+        head = head_of(job, outcome)
         if head.manifest:
             items[head.manifest].add(head.item)
     roots = list(map(_root, _published(job)))
     outputs: list[tuple[int, Entry]] = []
     for blob, indexes in items.items():
-        if not holds_items(blob) or (data := await store.read(owner, blob)) is None:
-            raise DataLost(f"the outputs of item {min(indexes)} of job {job.id!r} are lost")
-        outputs += await store.on_thread(_outputs_of, data, indexes, roots)
+        by_item = await read_outputs(store, job, blob, min(indexes), roots)
+        outputs += ((index, entry) for index in sorted(indexes) for entry in by_item.get(index, ()))
         if len(outputs) > MAX_ENTRIES:
             raise BadRequest(f"an array publishes at most {MAX_ENTRIES} files: let each item write an archive")
     sink = store.contents.blocking(store.space(protocol.Scope(namespace=job.namespace)))
@@ -81,12 +74,8 @@ async def commit_candidates(store: RunDataStore, job: Job, outcomes: AsyncIterat
             return sender.finish(_joined(job, publish, outputs), "input", _record_name(job, publish))
 
     records = tuple([await asyncio.to_thread(send, publish) for publish in _published(job)])
-    await store.ask(protocol.COMMIT, protocol.Commit(job=owner[:2], records=records, job_index=job.create_index))
-
-
-def _outputs_of(data: bytes, indexes: Collection[int], roots: Sequence[str]) -> list[tuple[int, Entry]]:
-    by_item = outputs_by_item(manifests.decode(data), roots)
-    return [(index, entry) for index in sorted(indexes) for entry in by_item.get(index, ())]
+    commit = protocol.Commit(job=(job.namespace, job.id), records=records, job_index=job.create_index)
+    await store.ask(protocol.COMMIT, commit)
 
 
 def _joined(job: Job, publish: Publish, outputs: Sequence[tuple[int, Entry]]) -> Manifest:

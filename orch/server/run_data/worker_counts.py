@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Final, final
 
@@ -27,7 +27,7 @@ from orch.server.consensus.replica import Replica
 STEP_SECONDS: Final = 1.0
 """A worker reports its outcomes within this time, so a step sees the pace of all workers."""
 LEVEL: Final = 7
-"""The feature level that stores `wanted_workers` and `completes_job`."""
+"""The feature level that stores `wanted_workers`, `completes_job` and `job_failure`."""
 
 
 @final
@@ -97,14 +97,18 @@ class WorkerCount:
     def _finished(self) -> int:
         return self._queue.succeeded + self._queue.failed
 
-    async def record_success(self, job: Job, worker: Allocation) -> None:
-        """Store that all items have succeeded, which makes the job succeed however its workers end."""
+    async def record_end(self, job: Job, worker: Allocation, find_failure: Callable[[], Awaitable[str]]) -> None:
+        """Store that all items have succeeded. Then the job's outcome no longer depends on how its workers end.
+
+        `find_failure` says why the job fails nevertheless, or gives an empty text.
+        """
         state = self._replica.store.snapshot()
         if state.level < LEVEL or worker.desired_transition.completes_job:
             return
         if have_all_items_succeeded(current_workers(state, job)):
             return
-        marks = {worker.id: DesiredTransition(completes_job=True)}
+        marks = {worker.id: DesiredTransition(completes_job=True, job_failure=await find_failure() or None)}
+        state = self._replica.store.snapshot()
         is_blocked = bool(state.blocked_evals_by_job(job.namespace, job.id))
         evals = (self._evaluation(job),) if is_blocked else ()  # which takes the job out of the queue
         await self._replica.propose(AllocUpdateDesiredTransition(allocs=marks, evals=evals))

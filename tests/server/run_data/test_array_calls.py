@@ -285,6 +285,26 @@ def test_the_last_outcome_commits_the_outputs_of_the_attempts_that_count(world, 
 
 
 @cases(
+    "outputs, heads, failure",
+    first_item_wrote_all=(["out", "logs/log"], [head_of(5, "values-first"), head_of(6, "values-gone")], None),
+    only_the_last_item_wrote=(["out"], [head_of(7), head_of(6, "values-first")], None),
+    listing_of_an_old_worker=(["out"], [b"item 5 0 0 0 = 9 =", head_of(6)], None),
+    one_is_missing=(["out", "log"], [head_of(5, "values-first"), head_of(6)], "no item has written the output log"),
+    only_an_attempt_without_an_outcome_wrote=(
+        ["logs", "private"],
+        [head_of(5), head_of(6, "values-first")],
+        "no item has written the outputs logs, private",
+    ),
+)
+def test_an_array_fails_for_an_output_that_no_item_wrote(world, outputs, heads, failure):
+    array = Array(world, 2, {"Outputs": outputs})
+    array.store_outputs("values-first", OUTPUTS)
+    for call, head in enumerate(heads):
+        array.exchange("a", call, head=head)
+    assert array.transition("a") == DesiredTransition(completes_job=True, job_failure=failure)
+
+
+@cases(
     "head, max_entries, error, message",
     damaged_record=(b"item", 9, DataLost, "is damaged"),
     lost_outputs=(head_of(5, "values-gone"), 9, DataLost, "outputs of item 5"),

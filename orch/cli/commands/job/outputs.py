@@ -124,13 +124,10 @@ def _list(call: Call, job_id: str, wanted: Wanted) -> bool:
 
 def download(call: Call, job_id: str, directory: Path, wanted: Wanted | None = None) -> Taken:
     """Write a job's outputs, or else the wanted files, and name the files on stderr."""
-    from orch.sdk.jobs.stored_files import UnwrittenOutput, Wanted, take
+    from orch.sdk.jobs.stored_files import Wanted, take
     from orch.sdk.launch.transfers import MAX_NAMED, listed
 
-    try:
-        taken = take(call.client, (call.client.namespace, job_id), wanted or Wanted(), directory, call.warn)
-    except UnwrittenOutput as error:
-        raise Failure(f"Error: {error}") from None
+    taken = take(call.client, (call.client.namespace, job_id), wanted or Wanted(), directory, call.warn)
     if taken.names:
         first = [str(directory / name) for name in taken.names[:MAX_NAMED]]
         if directory.name == "..":

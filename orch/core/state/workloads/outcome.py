@@ -7,7 +7,7 @@ from operator import attrgetter
 from typing import Final
 
 from orch.core.state.snapshot import Snapshot
-from orch.core.state.workloads.workers import have_all_items_succeeded
+from orch.core.state.workloads.workers import failure_after_items, have_all_items_succeeded
 from orch.model.allocs.alloc import Allocation
 from orch.model.allocs.gang import latest_attempt
 from orch.model.allocs.termination import Reason, Termination, reason_of, termination_of
@@ -50,6 +50,9 @@ class Outcome(Record):
     failure_count: int = 0
 
 
+_STOPPED: Final = Outcome(status=STOPPED, reason=Reason.STOPPED, message="the job was stopped", exit_code=1)
+
+
 def job_outcome(view: Snapshot, job: Job) -> Outcome:
     """The outcome of the job's latest run. A batch job that is stopped after it has succeeded stays complete."""
     hold = view.job_hold(job.namespace, job.id)
@@ -57,15 +60,15 @@ def job_outcome(view: Snapshot, job: Job) -> Outcome:
         return Outcome(status=FAILED, reason=Reason.DEPENDENCY, message=hold.failure, exit_code=1)
     if job.status == DEAD and has_items(job) and view.rule(was_scaled_to_zero)(view, job):
         return Outcome(status=STOPPED, reason=Reason.STOPPED, message="the job was scaled to 0 workers", exit_code=1)
-    if job.status == DEAD and has_items(job) and have_all_items_succeeded(_allocs_of_run(view, job)):
-        return Outcome(status=COMPLETE, reason=Reason.SUCCESS, message="all items have succeeded")
+    if job.status == DEAD and has_items(job) and have_all_items_succeeded(workers := _allocs_of_run(view, job)):
+        return _outcome_after_items(job, failure_after_items(workers))
     slots = standing_allocs(view, job)
     missing = _missing(view, job, len(slots)) and not (slots and view.rule(may_leave_slots_empty)(job))
     is_batch = job.type in (BATCH, SYSBATCH) and not job.is_template
     if is_batch and job.status == DEAD and hold is None and not missing and all(map(_has_succeeded, slots)):
         return Outcome(status=COMPLETE, reason=Reason.SUCCESS, message="all allocations have succeeded")
     if job.stop:
-        return Outcome(status=STOPPED, reason=Reason.STOPPED, message="the job was stopped", exit_code=1)
+        return _STOPPED
     if failed := _failed(slots):
         return Outcome(
             status=FAILED if job.status == DEAD else UNFINISHED,
@@ -82,6 +85,13 @@ def job_outcome(view: Snapshot, job: Job) -> Outcome:
         return Outcome(status=FAILED, reason=Reason.UNPLACED, message=message, exit_code=NOT_PLACED)
     message = "not all of its allocations are on record"
     return Outcome(status=UNKNOWN, reason=Reason.UNKNOWN, message=message, exit_code=1)
+
+
+def _outcome_after_items(job: Job, failure: str) -> Outcome:
+    """A missing output has the reason and the exit code that it has in a single run."""
+    if not failure:
+        return Outcome(status=COMPLETE, reason=Reason.SUCCESS, message="all items have succeeded")
+    return _STOPPED if job.stop else Outcome(status=FAILED, reason=Reason.EXIT_CODE, message=failure, exit_code=1)
 
 
 def shown_outcome(view: Snapshot, job: Job) -> Outcome:

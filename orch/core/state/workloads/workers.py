@@ -60,3 +60,8 @@ def _ends_growth(worker: Allocation) -> bool:
 def have_all_items_succeeded(workers: Iterable[Allocation]) -> bool:
     """Whether the leader has recorded that on one of these workers. The state cannot read the call log."""
     return any(worker.desired_transition.completes_job for worker in workers)
+
+
+def failure_after_items(workers: Iterable[Allocation]) -> str:
+    """Why the leader has failed a job whose items have all succeeded; empty if it has not."""
+    return next(filter(None, (worker.desired_transition.job_failure for worker in workers)), "")

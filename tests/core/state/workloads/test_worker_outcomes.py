@@ -46,6 +46,7 @@ def test_outcome_at_count_0_of(rows, level, status):
 MAP = run_blocks.function(9)
 KILLED = worker(1, Reason.SIGNAL)
 LAST = worker(0, Reason.OOM, desired_transition=DesiredTransition(completes_job=True))
+LACKING = worker(0, Reason.SUCCESS, desired_transition=DesiredTransition(completes_job=True, job_failure="no output"))
 
 
 @cases(
@@ -54,6 +55,7 @@ LAST = worker(0, Reason.OOM, desired_transition=DesiredTransition(completes_job=
     the_same_at_level_6=([array(0, 2, Orch=MAP), DONE], 6, "unknown"),
     array_with_an_empty_slot_at_level_6=([array(0, 2), DONE], 6, "complete"),
     killed_workers_after_the_last_item=([array(0, 2), LAST, KILLED], 7, "complete"),
+    successful_items_without_an_output=([array(0, 2), LACKING], 7, "failed"),
     killed_worker_before_the_last_item=([array(0, 2), DONE, KILLED], 7, "failed"),
     run_whose_workers_still_exit=([array(0, 2, "running"), LAST], 7, "unfinished"),
 )
