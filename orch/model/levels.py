@@ -32,7 +32,6 @@ ADDED: Final[frozenset[str]] = frozenset(
         "Evaluation.wanted_workers",
         "JobOptions.run",
         "JobOptions.rerun",
-        "LogTail.files",
         "TaskState.exception",
     }
 )

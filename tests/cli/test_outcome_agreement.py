@@ -336,7 +336,7 @@ def test_a_wait_continues_after_a_temporary_error(
     real, seen = Client.request, set()
 
     def request(client: Client, method: str, path: str, *more: Any) -> Any:
-        if path.startswith("/v1/outcome/") and (client, path) not in seen:
+        if path.startswith(("/v1/outcome/", "/v1/state/")) and (client, path) not in seen:
             seen.add((client, path))
             raise error_of(status, b"not now")
         return real(client, method, path, *more)
