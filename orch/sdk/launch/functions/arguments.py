@@ -43,10 +43,10 @@ class _Pieces:
 
 
 @final
-class Arguments:
+class Arguments[P: Pickler]:
     """Collects the calls in order. `new_pickler` makes a pickler for a file."""
 
-    def __init__(self, calls: Sequence[Call], new_pickler: Callable[[Any], Pickler]) -> None:
+    def __init__(self, calls: Sequence[Call], new_pickler: Callable[[Any], P]) -> None:
         self._calls = calls
         self._new_pickler = new_pickler
         self._records: list[bytes] = []
@@ -54,10 +54,10 @@ class Arguments:
         self._spans: dict[bytes, bytes] = {}
         self._shared: dict[int, object] = {}
         self._has_searched = False
-        self._pickled: dict[tuple[int, ...], tuple[Pickler, bytes]] = {}
+        self._pickled: dict[tuple[int, ...], tuple[P, bytes]] = {}
 
-    def add(self, call: Call) -> None:
-        """Raises: whatever pickling raises."""
+    def add(self, call: Call) -> list[P]:
+        """Returns the picklers that have written the call's objects. Raises: whatever pickling raises."""
         file = _Pieces()
         pickler = self._new_pickler(file)
         if self._shared and (identities := tuple(key for key in _objects_of(call) if key in self._shared)):
@@ -66,14 +66,15 @@ class Arguments:
             pickler.globals_ref = dict(first.globals_ref)
             pickler.dump(call)
             self._records.append(bytes([2]) + spans + self._store(file))
-            return
+            return [first, pickler]
         pickler.dump(call)
         if file.size <= SHARED_BYTES:
             self._records.append(b"".join(file.pieces))
         elif not self._has_searched and self._find_shared():
-            self.add(call)
+            return self.add(call)
         else:
             self._records.append(bytes([1]) + self._store(file))
+        return [pickler]
 
     def files(self) -> dict[str, bytes]:
         offsets = itertools.accumulate(map(len, self._records), initial=0)
@@ -101,7 +102,7 @@ class Arguments:
             return True
         return False
 
-    def _pickle_shared(self, identities: tuple[int, ...]) -> tuple[Pickler, bytes]:
+    def _pickle_shared(self, identities: tuple[int, ...]) -> tuple[P, bytes]:
         if identities not in self._pickled:
             if len(self._pickled) == CACHED_PICKLES:
                 self._pickled.popitem()

@@ -86,6 +86,7 @@ class _Uses:
     """The names of functions and classes, and the names in pickled code."""
     files: set[str] = field(default_factory=set)
     generators: set[str] = field(default_factory=set)
+    has_generator_in_several_calls: bool = False
     generator_kinds: dict[type, bool] = field(default_factory=dict)
     """Whether each type that has been pickled is a random generator."""
     bindings: list[Binding] = field(default_factory=list)
@@ -134,7 +135,8 @@ class _Pickler(picklers.Pickler):
     def __init__(self, file: io.BytesIO, uses: _Uses, *, defines: bool) -> None:
         super().__init__(file)
         self._uses, self._defines = uses, defines
-        self.generators: set[str] = set()
+        self.generators: dict[int, object] = {}
+        """By identity."""
 
     def reducer_override(self, value: Any) -> Any:
         if isinstance(value, types.CodeType):
@@ -167,7 +169,7 @@ class _Pickler(picklers.Pickler):
         if callable(value) and isinstance(module := getattr(value, "__module__", None), str):
             self._uses.modules.add(module)
         elif self._is_generator(value):
-            self.generators.add(type(value).__name__)
+            self.generators[id(value)] = value
             if self._defines:
                 self._uses.generators.add(type(value).__name__)
 
@@ -251,11 +253,16 @@ def _unpicklable(call: Call, number: int, error: Exception, uses: _Uses) -> BadR
 
 def _pickled_calls(calls: Sequence[Call], uses: _Uses) -> dict[str, bytes]:
     arguments = Arguments(calls, lambda file: _Pickler(file, uses, defines=False))
+    earlier_generators: dict[int, object] = {}
     for number, call in enumerate(calls):
         try:
-            arguments.add(call)
+            picklers_of_call = arguments.add(call)
         except Exception as error:  # any class may raise anything while it is pickled
             raise _unpicklable(call, number, error, uses) from error
+        for pickler in picklers_of_call:
+            if pickler.generators:
+                uses.has_generator_in_several_calls |= not earlier_generators.keys().isdisjoint(pickler.generators)
+                earlier_generators |= pickler.generators
     return arguments.files()
 
 
@@ -324,10 +331,11 @@ def pickle_calls(
     uses = _Uses()
     arguments = _pickled_calls(calls, uses)
     bundle = _bundle(function, setup, arguments, working_dir, environment, uses, first)
-    if len(calls) > 1:
-        generators.check_arguments(calls)
-        is_chosen = environment is not None and isinstance(environment.sides, str)
-        generators.reject_shared(() if is_chosen else uses.generators)
+    is_chosen = environment is not None and isinstance(environment.sides, str)
+    if len(calls) > 1 and not is_chosen:
+        if uses.has_generator_in_several_calls:
+            raise BadRequest(generators.IN_SEVERAL_CALLS)
+        generators.reject_shared(uses.generators)
     return bundle
 
 

@@ -7,8 +7,7 @@ from __future__ import annotations
 
 import ast
 import random
-from collections import Counter
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Sequence
 from typing import Final
 
 from orch.model.errors import BadRequest
@@ -22,6 +21,10 @@ _LIBRARY_KINDS: Final = (
 )
 _SEEDED_BY_THE_SYSTEM: Final = ("Random", "default_rng", "RandomState")
 """Without arguments these take fresh entropy, while torch's generator has a fixed default seed."""
+IN_SEVERAL_CALLS: Final = (
+    "several calls have the same random generator in their arguments, and would draw the same numbers: pass each call "
+    'a seed, or a generator of its own. If the calls may start from the same state, pass globals="caller"'
+)
 
 
 def is_generator(value: object) -> bool:
@@ -36,21 +39,6 @@ def is_unseeded(code: Sequence[ast.AST]) -> bool:
         not call.args and not call.keywords and ast.unparse(call.func).rpartition(".")[2] in _SEEDED_BY_THE_SYSTEM
         for call in calls
     )
-
-
-def check_arguments(calls: Iterable[tuple[Sequence[object], Mapping[str, object]]]) -> None:
-    """Raises: BadRequest."""
-    verdicts: dict[type, bool] = {}
-    uses: Counter[int] = Counter()
-    for args, kwargs in calls:
-        values = (*args, *kwargs.values())
-        verdicts.update((type(value), is_generator(value)) for value in values if type(value) not in verdicts)
-        uses.update({id(value) for value in values if verdicts[type(value)]})
-    if any(count > 1 for count in uses.values()):
-        raise BadRequest(
-            "several calls have the same random generator as an argument, and would draw the same numbers: pass each "
-            "call a seed, or a generator of its own"
-        )
 
 
 def reject_shared(names: Collection[str]) -> None:

@@ -115,3 +115,15 @@ def test_calls_may_have_generators_of_their_own_but_not_the_same_one():
     pickle_calls(repr, [((Random(seed),), {}) for seed in range(2)])
     with pytest.raises(BadRequest, match="the same random generator"):
         pickle_calls(repr, [((), {"generator": Random(1)})] * 2)
+
+
+@pytest.mark.parametrize("padding", [0, 10_000], ids=["pickled for each call", "pickled once"])
+def test_calls_share_no_generator_inside_their_arguments(padding):
+    def settings():
+        return {"data": "x" * padding, "random": [Random(1)]}
+
+    pickle_calls(repr, [((settings(),), {}) for _ in range(3)])
+    shared = [((settings(),), {})] * 3
+    with pytest.raises(BadRequest, match="the same random generator"):
+        pickle_calls(repr, shared)
+    pickle_calls(repr, shared, environment=TaskEnvironment(sides="caller"))
