@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterator, Mapping
+from pathlib import PurePath
 from typing import Final
 
 from orch.sdk.launch.settings.shell_commands import simple_commands
@@ -22,16 +23,24 @@ NO_DIRECTORY: Final = (
     "a run has the directory from which you submit it, and none of the site's. Use a relative path, mount the data "
     "with -volume, or, if the nodes have that directory, pass -slurm-ignore cd"
 )
+NO_FILE: Final = (
+    "a run has none of the site's files, so the script would go on without those settings. Move the file into the "
+    "directory from which you submit, or, if the nodes have the file or the script does not need it, pass "
+    "-slurm-ignore source"
+)
+_SETS_UP_THE_SHELL: Final = re.compile(r".*/(\.?(bash_?|z)?(profile|rc)|zshrc|(profile\.d|init)/[^/]*)")
+"""Such a file defines commands like `conda` and `module`, whose calls are checked themselves."""
 _OF_THE_MACHINE: Final = re.compile(
-    r"(SLURM|ORCH|NOMAD|CONDA|CUDA|XDG|SSH|LC|LD|BASH|PYTHON|MASTER|OMP).*|.*PATH|HOME|USER|LOGNAME|(OLD)?PWD|SHELL"
-    r"|SHLVL|HOST(NAME)?|TE?MP(DIR)?|TERM|LANG|DISPLAY|VIRTUAL_ENV|UID|_"
+    r"(SLURM|ORCH|NOMAD|CONDA|CUDA|XDG|SSH|LC|LD|DYLD|BASH|OMP)_.*|PYTHON[A-Z]*|MASTER_(ADDR|PORT)"
+    r"|(C|CD|CLASS|GO|INFO|MAN|MODULE|(.*_)?(LIBRARY|INCLUDE)_|PKG_CONFIG_|CMAKE_.*|NODE_)?PATH"
+    r"|HOME|USER|LOGNAME|(OLD)?PWD|SHELL|SHLVL|HOST(NAME)?|TMPDIR|TERM|LANG|DISPLAY|VIRTUAL_ENV|UID|_"
 )
 """The submitter's values of these variables are wrong in a run."""
 
 
 def problems_of(text: str, ignored: Collection[str], *, has_own_software: bool) -> Iterator[BadLine]:
     """The first line of each kind. `has_own_software`: an image or a volume may have what the script names."""
-    seen = {"module", "activate", "cd"} if has_own_software else set()
+    seen = {"module", "activate", "source", "cd"} if has_own_software else set()
     if _CREATES_ENVIRONMENT.search(text):
         seen.add("activate")
     for number, words in simple_commands(text):
@@ -46,10 +55,15 @@ def _problem(words: list[str], ignored: Collection[str]) -> tuple[str, str]:
     program, arguments = words[0], words[1:]
     if program in ("module", "ml") and loads_modules(program, arguments):
         return "module", NO_MODULES
-    is_activation = arguments[:1] == ["activate"] or "".join(arguments[:1]).endswith("/activate")
-    if program in ("conda", "mamba", "micromamba", "source", ".") and is_activation:
+    first = "".join(arguments[:1])
+    if program == "spack" and (first == "load" or arguments[:2] == ["env", "activate"]):
+        return "module", NO_MODULES
+    is_activation = first == "activate" or first.endswith("/activate")
+    if program == "workon" or (program in ("conda", "mamba", "micromamba", "pyenv", "source", ".") and is_activation):
         return "activate", NO_ACTIVATION
-    if program == "cd" and _OF_THE_SITE.match("".join(arguments[:1])):
+    if program in ("source", ".") and _OF_THE_SITE.match(first) and not _SETS_UP_THE_SHELL.fullmatch(first):
+        return "source", NO_FILE
+    if program == "cd" and _OF_THE_SITE.match(first):
         return "cd", NO_DIRECTORY
     if program == "sbatch":
         return "sbatch", f"{NO_SBATCH}. To skip the command, pass -slurm-ignore sbatch"
@@ -65,10 +79,11 @@ def _problem(words: list[str], ignored: Collection[str]) -> tuple[str, str]:
 def shell_variables(text: str, shell: Mapping[str, str]) -> list[str]:
     """The variables of the shell that a script reads. sbatch exports all, but a shell also has unrelated secrets."""
     code = re.sub(r"(?m)^\s*#.*", "", text)
-    names = []
-    for name in dict.fromkeys(re.findall(r"\$\{?([A-Za-z_]\w*)", code, re.ASCII)):
-        first_line = re.search(rf"(?m)^.*\b{name}\b.*", code)
-        is_assigned = first_line and re.search(rf"\b{name}=(?!.*\$\{{?{name}\b)", first_line[0])
-        if name in shell and not is_assigned and not _OF_THE_MACHINE.fullmatch(name):
-            names.append(name)
-    return names
+    arithmetic = " ".join(re.findall(r"\(\((.*)\)\)", code))  # names need no `$` there
+    names = re.findall(r"\$(?:\{#?)?([A-Za-z_]\w*)", code, re.ASCII) + re.findall(r"\w+", arithmetic, re.ASCII)
+    return [name for name in dict.fromkeys(names) if name in shell and not _is_of_the_machine(name, shell[name])]
+
+
+def _is_of_the_machine(name: str, value: str) -> bool:
+    is_temporary_directory = name in ("TEMP", "TMP") and PurePath(value).is_absolute()  # or else a temperature
+    return is_temporary_directory or bool(_OF_THE_MACHINE.fullmatch(name))

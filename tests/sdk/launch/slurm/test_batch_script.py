@@ -82,6 +82,11 @@ def test_tasks_see_all_gpus_unless_they_are_bound(read):
     the_short_form=("-n 1", "ml Python", "module"),
     conda=("-n 1", "conda activate ml", "activate"),
     a_virtual_environment=("-n 1", ". ~/venv/bin/activate", "activate"),
+    spack=("-n 1", "spack load fftw", "module"),
+    an_environment_of_spack=("-n 1", "spack env activate solver", "module"),
+    virtualenvwrapper=("-n 1", "workon ml", "activate"),
+    pyenv=("-n 1", "pyenv activate ml", "activate"),
+    a_file_of_the_site=("-n 1", "source $HOME/envs/setup.sh", "source"),
     a_directory_of_the_site=("-n 1", "cd /home/project", "cd"),
     a_further_job=("-n 1", "id=$(sbatch next.sh)", "sbatch"),
     an_option_of_srun=("-n 1", "srun -n $N \\\n --mpi=pmix ./solve", "mpi"),
@@ -103,6 +108,7 @@ def test_all_problems_are_named_at_once_and_all_directives_can_be_ignored(read):
     [
         "# module load gcc\necho 'conda activate x'; module purge",
         "python -m venv env && source env/bin/activate",
+        "source ~/.bashrc; . /etc/profile; source /opt/conda/etc/profile.d/conda.sh; source setup.sh",
         "cat > notes <<END\nmodule load gcc\nEND",
         "srun $OPTIONS --mpi=pmix ./solve; srun --mpi=$KIND true; srun -n $(nproc) true",
     ],
@@ -119,11 +125,27 @@ def test_the_sites_directives_get_one_notice(read, caplog):
 
 
 def test_the_script_gets_the_shells_variables_that_it_reads(read, monkeypatch):
-    for name in ("SEED", "RATE", "OWN", "UNRELATED", "NAMED"):
+    for name in ("SEED", "RATE", "UNRELATED", "NAMED"):
         monkeypatch.setenv(name, "1")
-    body = 'OWN=2\nRATE=${RATE:-3}\necho "${SEED:-0}" $OWN $HOME $ABSENT # note'
+    body = 'RATE=${RATE:-3}\necho "${SEED:-0}" $HOME $ABSENT # note'
     assert read("-n 1", body).settings["env"] == {"SEED": None, "RATE": None}
     assert read("--export=NAMED,A=b", body, env={"C": "d"}).settings["env"] == {"NAMED": None, "A": "b", "C": "d"}
+
+
+@cases(
+    "name, value, body, is_sent",
+    a_default_after_a_test=("SEED", "7", 'if [ -z "$SEED" ]; then SEED=1; fi', True),
+    assigned_in_one_branch=("SEED", "7", '[ "$1" = quick ] && SEED=1\necho $SEED', True),
+    in_arithmetic=("SEED", "7", "echo $(( (SLURM_ARRAY_TASK_ID) + SEED ))", True),
+    a_path_of_data=("MODEL_PATH", "models/b", "echo $MODEL_PATH", True),
+    like_a_name_of_the_system=("LDA_TOPICS", "9", "echo $LDA_TOPICS", True),
+    a_temperature=("TEMP", "0.7", "echo $TEMP", True),
+    a_temporary_directory=("TEMP", "/var/tmp", "echo $TEMP", False),
+    a_search_path=("LD_LIBRARY_PATH", "/opt/lib", "echo $LD_LIBRARY_PATH", False),
+)
+def test_which_variables_of_the_shell_are_sent(read, monkeypatch, name, value, body, is_sent):
+    monkeypatch.setenv(name, value)
+    assert (name in read("-n 1", body).settings.get("env", {})) == is_sent
 
 
 def test_log_files_are_added_to_declared_outputs(read):
