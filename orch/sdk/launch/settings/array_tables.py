@@ -5,6 +5,7 @@ from __future__ import annotations
 import csv
 import io
 import re
+import unicodedata
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
@@ -56,9 +57,10 @@ def _rows(text: str, standard: str, source: str) -> Iterator[tuple[int, list[str
     first_line = re.sub(r'"[^"]*"', "", text.lstrip("\n").partition("\n")[0])
     candidates = standard + _SPREADSHEET_DELIMITERS * (standard == ",")
     delimiter = declared[1] if declared else max(candidates, key=first_line.count)
+    is_padded = f"{delimiter} " in first_line  # typed by hand; in a saved file, a leading space belongs to its cell
     number = 1
     try:
-        reader = csv.reader(io.StringIO(text), delimiter=delimiter, skipinitialspace=True, strict=True)
+        reader = csv.reader(io.StringIO(text), delimiter=delimiter, skipinitialspace=is_padded, strict=True)
         for cells in reader:
             if any(map(str.strip, cells)):
                 yield number, cells
@@ -72,8 +74,9 @@ def _rows(text: str, standard: str, source: str) -> Iterator[tuple[int, list[str
 def _variables(header: list[str], place: str) -> list[str]:
     variables: list[str] = []
     for position, name in enumerate(header, 1):
-        suffix = re.sub(r"\W+", "_", name).strip("_").upper()
-        if not suffix or re.fullmatch(r"[-+]?[0-9.,]+(e[-+]?[0-9]+)?", name):
+        suffix = _suffix(name) or str(position)
+        is_index = position == 1  # pandas leaves the name of its index empty
+        if not (name or is_index) or re.fullmatch(r"[-+]?[0-9.,]+(e[-+]?[0-9]+)?", name):
             raise BadRequest(
                 f"{place} is the header, but its column {position} is {name!r:.40}: name each column in the first "
                 "line, or give the file another ending than .csv or .tsv for an item on each line"
@@ -82,3 +85,10 @@ def _variables(header: list[str], place: str) -> list[str]:
             raise BadRequest(f"two columns in {place} would both be {FIELD_PREFIX}{suffix}: rename one")
         variables.append(FIELD_PREFIX + suffix)
     return variables
+
+
+def _suffix(name: str) -> str:
+    """A shell's variables have ASCII names. Empty if the name has no such form."""
+    letters = (letter for letter in unicodedata.normalize("NFKD", name.upper()) if not unicodedata.combining(letter))
+    suffix = re.sub(r"\W+", "_", "".join(letters)).strip("_")
+    return suffix if suffix.isascii() else ""

@@ -88,6 +88,18 @@ def test_a_table_has_an_item_for_each_record(text, delimiter):
 
 
 @cases(
+    "text, record",
+    a_space_in_a_cell=("id,word\n1, Paris\n", {"ID": "1", "WORD": " Paris"}),
+    spaces_after_separators=('id, word\n1, "a,b"\n', {"ID": "1", "WORD": "a,b"}),
+    accents=("Größe,année\n1,2\n", {"GROSSE": "1", "ANNEE": "2"}),
+    other_scripts=("id,学习率,批量 2\n1,2,3\n", {"ID": "1", "2": "2", "3": "3"}),
+    the_index_of_pandas=(",rate\n0,0.1\n", {"1": "0", "RATE": "0.1"}),
+)
+def test_each_cell_arrives_whole_in_a_variable_that_a_shell_can_name(text, record):
+    assert records(text) == [record]
+
+
+@cases(
     "text, error",
     no_header=("0.1,3\n0.2,4\n", "line 1 of the file is the header, but its column 1 is '0.1'"),
     a_title=("Sweep,\nrate,seed\n0.1,3\n", "line 2 of the file has 2 cells, but the header has 1"),
