@@ -20,7 +20,9 @@ COUNT_FLAGS = {
 }
 USE_ALL_GPUS = ("accelerate", "deepspeed")
 """The launchers that start a process for each GPU by default."""
-WRAPPERS = ("python", "uv", "conda", "mamba", "micromamba", "pixi", "env")
+WRAPPERS = (
+    "python", "uv", "conda", "mamba", "micromamba", "pixi", "env", "time", "nice", "stdbuf", "numactl", "taskset",
+)  # fmt: skip
 """These programs take any number of options before the launcher."""
 MASKS = ("NVIDIA_VISIBLE_DEVICES", "ROCR_VISIBLE_DEVICES", "ZE_AFFINITY_MASK")
 
@@ -47,7 +49,14 @@ def lacks_process_count(command: Sequence[str]) -> bool:
     start = _launcher_position(command)
     if start is None or not os.path.basename(command[start]).startswith("torch"):
         return False
-    return not any(word.startswith("--np") for word in command[start:])  # argparse takes abbreviations
+    for word in command[start + 1 :]:
+        flag = word.partition("=")[0].replace("_", "-")
+        is_count = flag.startswith("--np") and "--nproc-per-node".startswith(flag)  # argparse takes abbreviations
+        if is_count or flag in ("-h", "--help"):
+            return False
+        if word.endswith(".py"):  # the rest are the script's arguments
+            break
+    return len(command) > start + 1
 
 
 def _launcher_position(command: Sequence[str]) -> int | None:

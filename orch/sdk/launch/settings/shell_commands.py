@@ -25,11 +25,16 @@ def script_of(words: Sequence[str]) -> str:
     if not _INTERPRETER.fullmatch(Path(program).name):
         return program
     for previous, word in pairwise(["", *rest]):
-        if word in ("-c", "-m"):
+        if word == "-m" or is_code_flag(word):
             break
         if not word.startswith("-") and not re.fullmatch(r"-[a-z]*o|-[WX]", previous):
             return word
     return ""
+
+
+def is_code_flag(word: str) -> bool:
+    """Whether an interpreter's option is `-c`, also among other letters, as in `bash -lc`."""
+    return bool(re.fullmatch(r"-[a-z]*c[a-z]*", word))
 
 
 def is_shell_script(name: str, text: str) -> bool:
