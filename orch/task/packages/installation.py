@@ -312,6 +312,7 @@ def _with_project(base: Base, name: str, pins: Pins, local: Path) -> tuple[Path,
 
     roots = dict.fromkeys([root, local / "code"] if "place" in pins else [root])
     described = [path for pattern in PROJECT_FILES for tree in roots for path in sorted(tree.rglob(pattern))]
+    described += [Path(os.path.normpath(top / name)) for name in pins.get("wheels", ())]
     sources = Sources(Path.cwd(), (), os.environ)
     key = [os.path.relpath(project, root), selection, sources.settings, digest([*described, *sources.paths], root)]
     cache = environment.cache(local)

@@ -81,6 +81,8 @@ class Pins(TypedDict, total=False):
     groups: list[str]
     workspace: str
     """The root of the project's uv workspace."""
+    wheels: list[str]
+    """The project's local indexes, from the root of its workspace."""
     place: str
     """Where the working directory belongs in `SURROUNDINGS`, if the project needs files from outside."""
     default_groups: list[str]

@@ -401,3 +401,11 @@ def test_a_run_with_cached_packages_imports_nothing_for_an_installation(tmp_path
     for_installing = {"logging", "shutil", "subprocess", "venv"}
     assert for_installing <= imported_by("first")
     assert not for_installing & imported_by("second")
+
+
+def test_a_project_gets_a_wheel_that_was_added_to_its_local_index(node):
+    index = '[[tool.uv.index]]\nname = "own"\nurl = "./wheels"\nformat = "flat"\ndefault = true\n'
+    write(node.upload, {"pyproject.toml": PYPROJECT + index})
+    for version in ("1.0", "2.0"):
+        make_wheel(node.upload / "wheels", "kit", version)
+        assert installed(node.run(project="."))["kit"] == version

@@ -38,8 +38,9 @@ UNREAD_LOCKS: Final = {
 PYLOCKS: Final = "pylock*.toml"
 _OTHER_TOOLS: Final = ("poetry.source", "poetry.dependencies", "pdm.source", "pdm.resolution", "pixi")
 """The tables below `tool` that choose packages, and that uv does not read."""
-_PIP_INDEXES: Final = ("PIP_INDEX_URL", "PIP_EXTRA_INDEX_URL")
 _UV_INDEXES: Final = ("UV_DEFAULT_INDEX", "UV_INDEX", "UV_INDEX_URL", "UV_EXTRA_INDEX_URL")
+_COUNTERPARTS: Final = {"PIP_INDEX_URL": _UV_INDEXES, "PIP_EXTRA_INDEX_URL": ("UV_INDEX", "UV_EXTRA_INDEX_URL")}
+"""For each of pip's variables with an index, the variables that can give that index to uv."""
 
 
 @dataclass
@@ -143,8 +144,10 @@ def _add_inline(script: Path, env: Mapping[str, str], *, into: Packages) -> None
         )
     lock = script.with_name(f"{script.name}.lock")
     settings = table(metadata, "tool", "uv")
-    if not lock.is_file() and not items(settings, "index"):
-        _check_index_of_uv(env, script.name)
+    directories = [directory for directory in script.parents if directory.is_relative_to(into.root)]
+    configuration = [directory / "uv.toml" for directory in directories if (directory / "uv.toml").is_file()]
+    if not lock.is_file():
+        _check_index_of_uv(env, script.name, [settings, *map(load, configuration)])
     sources = [source for name in table(settings, "sources") for source in items(settings, "sources", name)]
     named = [*(text(source, "path") for source in sources), *texts(settings, "find-links")]
     named += [text(index, "url") for index in items(settings, "index")]
@@ -154,7 +157,7 @@ def _add_inline(script: Path, env: Mapping[str, str], *, into: Packages) -> None
     direct = Sources(into.root, dependencies, env)
     is_editable = any(table(source).get("editable") for source in sources)
     is_remote = direct.can_change or any(text(source, "git") or text(source, "url") for source in sources)
-    into.paths += [into.root / name for name in files]
+    into.paths += [*(into.root / name for name in files), *configuration]
     into.pins["inline"] = {
         "path": Path(os.path.relpath(script, into.root)).as_posix(),
         "metadata": json.dumps(metadata, default=str),
@@ -163,25 +166,33 @@ def _add_inline(script: Path, env: Mapping[str, str], *, into: Packages) -> None
     }
 
 
-def _check_index_of_uv(env: Mapping[str, str], subject: str) -> None:
-    """uv would ask the public index for a private name. Raises: BadRequest."""
-    name = next(filter(env.get, _PIP_INDEXES), "")
-    if name and not any(map(env.get, _UV_INDEXES)):
-        raise BadRequest(f"uv installs {subject}, and does not read {name}: set UV_DEFAULT_INDEX or UV_INDEX too")
+def _check_index_of_uv(env: Mapping[str, str], subject: str, settings: Sequence[Table] = ()) -> None:
+    """uv would ask the public index for a private name. `settings` are uv's tables. Raises: BadRequest."""
+    if any(map(_has_index_for_any_package, settings)):
+        return
+    named = [*map(env.get, _UV_INDEXES), *(text(index, "url") for own in settings for index in items(own, "index"))]
+    for name, counterparts in _COUNTERPARTS.items():
+        if env.get(name) and env[name] not in named and not any(map(env.get, counterparts)):
+            raise BadRequest(f"uv installs {subject}, and does not read {name}: set {counterparts[0]} too")
+
+
+def _has_index_for_any_package(settings: Table) -> bool:
+    """An explicit index serves only the packages whose sources name that index."""
+    has_index = any(not table(index).get("explicit") for index in items(settings, "index"))
+    return has_index or not {"index-url", "extra-index-url", "find-links"}.isdisjoint(settings)
 
 
 def _check_index_of_pip(root: Path, env: Mapping[str, str], sources: Sources) -> None:
     """pip would ask the public index for a private name. Raises: BadRequest."""
     has_own = sources.has_pylock or not sources.options.isdisjoint(["-i", "--index-url", "--no-index"])
-    if has_own or pip_settings.uv_choice(env) or any(map(env.get, (*_PIP_INDEXES, *_UV_INDEXES, "UV_NO_CONFIG"))):
+    if has_own or pip_settings.uv_choice(env) or any(map(env.get, (*_COUNTERPARTS, *_UV_INDEXES, "UV_NO_CONFIG"))):
         return
     documents = {
         "uv.toml": load(root / "uv.toml"),
         "pyproject.toml": table(load(root / "pyproject.toml"), "tool", "uv"),
     }
     for name, settings in documents.items():
-        has_index = any(not table(index).get("explicit") for index in items(settings, "index"))
-        if has_index or {"index-url", "extra-index-url", "find-links"} & {*settings, *table(settings, "pip")}:
+        if _has_index_for_any_package(settings) or _has_index_for_any_package(table(settings, "pip")):
             raise BadRequest(
                 f"requirements get pip's result, and pip does not read uv's index in {root / name}: name the index in "
                 "PIP_INDEX_URL or PIP_EXTRA_INDEX_URL, or set UV_NO_CONFIG=1 to install without it"
@@ -247,6 +258,8 @@ def _add_project(given: str, extras: list[str], groups: list[str], env: Mapping[
         _reject_other_locks(directory)
     if not has_uv_lock and document and (has_poetry_lock or (needs_poetry and table(document, "tool", "poetry"))):
         _check_selection(document, extras, groups)
+        if not has_poetry_lock and not items(document, "tool", "poetry", "source"):
+            _check_index_of_uv(env, f"the project {directory}")
         _add_poetry(name, extras, groups, into=into)
     elif not is_uv and _builds(directory):
         _check_selection(document, [], groups)
@@ -362,11 +375,13 @@ def _add_uv_project(name: str, env: Mapping[str, str], *, into: Packages) -> Non
     lock = workspace.root / "uv.lock"
     if lock.is_file() and _is_stale(project, env):
         raise BadRequest(f"{lock} does not match pyproject.toml: run `uv lock` in {project}, and try again")
-    if not lock.is_file() and not items(load(workspace.root / "pyproject.toml"), "tool", "uv", "index"):
-        _check_index_of_uv(env, f"the project {project}")
+    if not lock.is_file():
+        _check_index_of_uv(env, f"the project {project}", workspace.settings())
     into.project = name
     into.pins["workspace"] = Path(os.path.relpath(workspace.root, root)).as_posix()
-    needed = [*workspace.descriptions(), *workspace.wheel_directories(), *workspace.local_packages(project)]
+    if wheels := workspace.wheel_directories():
+        into.pins["wheels"] = [Path(os.path.relpath(path, workspace.root)).as_posix() for path in wheels]
+    needed = [*workspace.descriptions(), *wheels, *workspace.local_packages(project)]
     into.paths += [path for path in needed if path.is_relative_to(root)]
     outside = [path for path in needed if not path.is_relative_to(root)]
     if not outside:

@@ -25,11 +25,16 @@ class Workspace(NamedTuple):
         files += [directory / "pyproject.toml" for directory in (self.root, *self.members)]
         return [path for path in files if path.is_file()]
 
+    def settings(self) -> list[Table]:
+        """The tables that configure uv."""
+        return [table(_document(self.root), "tool", "uv"), load(self.root / "uv.toml")]
+
     def wheel_directories(self) -> list[Path]:
-        """The local directories among uv's `find-links`."""
-        links = texts(_document(self.root), "tool", "uv", "find-links") + texts(
-            load(self.root / "uv.toml"), "find-links"
-        )
+        """The local directories among uv's indexes and `find-links`."""
+        links = []
+        for settings in self.settings():
+            links += texts(settings, "find-links")
+            links += filter(None, (text(index, "url") for index in items(settings, "index")))
         paths = [Path(os.path.normpath(self.root / link)) for link in links if not Path(link).is_absolute()]
         return [path for path in paths if path.is_dir()]
 

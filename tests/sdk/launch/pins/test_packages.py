@@ -105,3 +105,29 @@ def test_the_selection_reaches_poetry(tmp_path, monkeypatch):
     write(tmp_path, {"app/pyproject.toml": f"{GROUP}[tool.poetry.extras]\ngpu = []"})
     packages = packages_of(tmp_path, {"project": "app", "extras": ["gpu"], "groups": ["train"]}, None, {})
     assert packages.pins["poetry"]["asked"] == (tmp_path / "app", ["gpu"], ["train"])
+
+
+INDEX = "[[tool.uv.index]]\nname = 'own'\nurl = 'https://own.example/simple'\n"
+EXPLICIT = INDEX + "explicit = true\n"
+
+
+@cases(
+    "files, env, is_rejected",
+    beside_an_explicit_index=({"pyproject.toml": STANDARD + EXPLICIT}, {"PIP_INDEX_URL": "a"}, True),
+    beside_a_mirror=({"pyproject.toml": STANDARD}, {"PIP_EXTRA_INDEX_URL": "a", "UV_DEFAULT_INDEX": "b"}, True),
+    for_poetry=({"pyproject.toml": POETRY}, {"PIP_INDEX_URL": "a"}, True),
+    with_its_counterpart=({"pyproject.toml": STANDARD}, {"PIP_EXTRA_INDEX_URL": "a", "UV_INDEX": "a"}, False),
+    named_by_the_project=({"pyproject.toml": STANDARD + INDEX}, {"PIP_EXTRA_INDEX_URL": "a"}, False),
+    named_by_uv_toml=({"pyproject.toml": STANDARD, "uv.toml": "[[index]]\nurl = 'a'"}, {"PIP_INDEX_URL": "a"}, False),
+    a_source_of_poetry=({"pyproject.toml": POETRY + SOURCE}, {"PIP_INDEX_URL": "a"}, False),
+)
+def test_an_index_of_pip_is_rejected_if_the_project_would_not_use_it(tmp_path, monkeypatch, files, env, is_rejected):
+    monkeypatch.setattr(poetry, "read", lambda *_: {"packages": [], "constraints": []})
+    write(tmp_path, files)
+    with pytest.raises(BadRequest, match="does not read PIP_") if is_rejected else nullcontext():
+        assert packages_of(tmp_path, {"project": "."}, None, env).pins
+
+
+def test_a_script_gets_the_configuration_of_uv_even_if_git_ignores_that_file(tmp_path):
+    write(tmp_path, {"tools/s.py": "# /// script\n# dependencies = ['a']\n# ///", "uv.toml": ""})
+    assert tmp_path / "uv.toml" in packages_of(tmp_path, {}, tmp_path / "tools/s.py", {}).paths
