@@ -33,7 +33,7 @@ class Probe(Enum):
     CHECK_PATH = auto()
     """`GET` of the endpoint's check path, which needs a status below 400."""
     OPTIONS = auto()
-    """`OPTIONS /`, which fails at a server error. A program that does not implement the method gets `GET /`."""
+    """`OPTIONS /`, which fails at a server error. If that reaches no handler of the program, `GET /` follows."""
     EMPTY_CONNECTION = auto()
     """A connection that ends without a byte. A running program closes its side, and has no request to log or count."""
 

@@ -18,6 +18,9 @@ SLOWEST_POLL: Final = 0.25
 CONNECT_RETRY: Final = 0.05
 GET_TIMEOUT: Final = 2.0
 MAX_REDIRECTS: Final = 5
+METHOD_NOT_ALLOWED: Final = 405
+_ALLOWS_GET: Final = re.compile(rb"(?im)^allow:.*\bGET\b")
+"""A framework such as Flask answers `OPTIONS` in this way, and does not call the program's handler."""
 _STATUS: Final = re.compile(rb"HTTP/\S+ +(\d{3})")
 _REDIRECT: Final = re.compile(rb"(?is)HTTP/1\.\d 3\d\d.*?\r\nlocation: *(?:http://localhost)?(/(?!/)[!-~]*)")
 _PASSING: Final = re.compile(rb"HTTP/1\.\d [23]\d\d")
@@ -128,10 +131,12 @@ class Program:
             await _wait_for_close(connection)
             return True
         if probe is Probe.OPTIONS:
-            status = _status_of(await _response_head(connection, b"OPTIONS", b"/"))
-            if status == NOT_IMPLEMENTED:
-                return not await self._fails_get()
-            return status != 0 and not is_server_error(status)
+            head = await _response_head(connection, b"OPTIONS", b"/")
+            status = _status_of(head)
+            if not status or is_server_error(status):
+                return False
+            has_missed_handler = status in (METHOD_NOT_ALLOWED, NOT_IMPLEMENTED) or _ALLOWS_GET.search(head)
+            return not (has_missed_handler and await self._fails_get())
         head = await _response_head(connection, b"GET", self._check.encode())
         for _ in range(MAX_REDIRECTS - 1):
             redirect = _REDIRECT.match(head)

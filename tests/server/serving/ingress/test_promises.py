@@ -126,7 +126,10 @@ async def test_a_ready_program_without_a_check_sees_no_further_request(rig, quic
         *((status, 200, False) for status in (500, 502, 503)),
         *((501, status, False) for status in (500, 503)),
         *((501, status, True) for status in (200, 404, 501, None)),
-        (405, 503, True),
+        (405, 503, False),
+        (405, 405, True),
+        (200, 500, False),
+        (404, 500, True),
     ],
 )
 async def test_a_program_without_a_check_is_not_ready_while_it_gives_server_errors(rig, options, get, is_ready):
@@ -135,7 +138,8 @@ async def test_a_program_without_a_check_is_not_ready_while_it_gives_server_erro
     async def respond(reader, writer):
         probes.append((await reader.read(1 << 16)).partition(b" ")[0])
         if status := statuses.get(probes[-1]):
-            writer.write(b"HTTP/1.0 %d \r\n\r\n" % status)
+            allowed = b"Allow: OPTIONS, GET\r\n" * (status == 200)  # as Flask answers for its handlers
+            writer.write(b"HTTP/1.0 %d \r\n%b\r\n" % (status, allowed))
         writer.close()
 
     program = await asyncio.start_server(respond, "127.0.0.1")
