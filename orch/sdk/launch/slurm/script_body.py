@@ -44,13 +44,13 @@ def problems_of(text: str, ignored: Collection[str], *, has_own_software: bool) 
     if _CREATES_ENVIRONMENT.search(text):
         seen.add("activate")
     for number, words in simple_commands(text):
-        kind, reason = _problem(words, ignored)
+        kind, reason = _problem(words, text, ignored)
         if reason and kind not in seen and kind not in ignored:
             seen.add(kind)
             yield BadLine(number, f"{' '.join(words):.60}: {reason}")
 
 
-def _problem(words: list[str], ignored: Collection[str]) -> tuple[str, str]:
+def _problem(words: list[str], text: str, ignored: Collection[str]) -> tuple[str, str]:
     """The name by which a user ignores the problem, and the problem."""
     program, arguments = words[0], words[1:]
     if program in ("module", "ml") and loads_modules(program, arguments):
@@ -61,7 +61,7 @@ def _problem(words: list[str], ignored: Collection[str]) -> tuple[str, str]:
     is_activation = first == "activate" or first.endswith("/activate")
     if program == "workon" or (program in ("conda", "mamba", "micromamba", "pyenv", "source", ".") and is_activation):
         return "activate", NO_ACTIVATION
-    if program in ("source", ".") and _OF_THE_SITE.match(first) and not _SETS_UP_THE_SHELL.fullmatch(first):
+    if program in ("source", ".") and _is_file_of_the_site(first, text):
         return "source", NO_FILE
     if program == "cd" and _OF_THE_SITE.match(first):
         return "cd", NO_DIRECTORY
@@ -74,6 +74,13 @@ def _problem(words: list[str], ignored: Collection[str]) -> tuple[str, str]:
             is_certain = "$" not in str(error) and not (isinstance(error, BadOption) and "needs a value" in str(error))
             return f"srun {error}", str(error) * is_certain
     return "", ""
+
+
+def _is_file_of_the_site(path: str, text: str) -> bool:
+    """Also below a variable such as `$WORK`, which neither the script, `text`, nor its run sets."""
+    top = re.match(r"\$\{?([A-Za-z_]\w*)\}?/", path)
+    is_foreign = top and not _OF_THE_MACHINE.fullmatch(top[1]) and not re.search(rf"\b{top[1]}=", text)
+    return bool(is_foreign or _OF_THE_SITE.match(path)) and not _SETS_UP_THE_SHELL.fullmatch(path)
 
 
 def shell_variables(text: str, shell: Mapping[str, str]) -> list[str]:
