@@ -48,7 +48,7 @@ class Rig:
                 return await handler(request)
             self.probes += 1
             await self.is_loaded.wait()
-            return web.Response(status=405)
+            return web.Response(status=204)
 
         parser = web.Server(respond, handler_cancellation=True, auto_decompress=False)
         program = await asyncio.get_running_loop().create_server(parser, "127.0.0.1")
