@@ -22,6 +22,8 @@ OWN_ORCH = ClientHostVolume(name="orch", path=str(Path(orch.__file__).parent), r
 """A node that has orch from a wheel shows that orch to its tasks. A node in a checkout needs this volume for that."""
 LARGE_ARGUMENT = bytes(range(251)) * 400
 """Too large for the call log, so a blob holds this argument."""
+LONG_LOG_LINES = 40_000
+"""More than the end that history keeps of every log."""
 PROJECT = {
     "greeting.txt": "Grüße",
     "greet.py": """
@@ -135,6 +137,21 @@ class KindRecorder:
         widened.wait("complete", timeout=TIMEOUT)
         self.jobs["widened array"] = widened.id
         self.jobs |= {"public objects": returned.id, "new files": creator.id, "kept worker": kept.id}
+        self._fail_runs()
+
+    def _fail_runs(self):
+        """A script with an exception and a log of several pieces, and arrays without an output and with a range."""
+        uploading = {"working_dir": self._project, **self._settings}
+        program = f"print(*range({LONG_LOG_LINES}), sep='\\n'); raise ValueError('loss is NaN')"
+        runs = {
+            "exception": orch.run_command("python", "-c", program, scratch=["tmp"], **uploading),
+            "array without output": orch.run_command("true", array=range(2), outputs=["out"], **uploading),
+            "cancelled range": orch.run_command("sleep", "600", array=range(1000), max_parallel=1, **uploading),
+        }
+        runs["cancelled range"].cancel_items("0-999")
+        for kind, run in runs.items():
+            wait_until(lambda run=run: run.state()["IsFinished"], f"the end of the {kind}", TIMEOUT, 0.2)
+            self.jobs[kind] = run.id
 
     def queue_runs(self):
         """Needs a cluster in which no node fits the settings."""

@@ -1,6 +1,7 @@
 """What `pin_run_kinds.py` has stored is whole after an upgrade, and each kind of queued run gives its result."""
 
 import hashlib
+from pathlib import Path
 
 import pytest
 
@@ -12,7 +13,7 @@ from orch.core.run_data.manifest import chunks_of
 from orch.model.levels import FORMAT_VERSION
 from orch.sdk.launch.downloads.versions import open_chunks, own_manifests
 from tests.compat.opening import OWN_PYTHON, TIMEOUT, WITH_RUN_DATA, opened, python_of, require_python, stdout_of
-from tests.compat.pin_run_kinds import LARGE_ARGUMENT, OWN_ORCH, SHELL_POOL, images
+from tests.compat.pin_run_kinds import LARGE_ARGUMENT, LONG_LOG_LINES, OWN_ORCH, SHELL_POOL, images
 from tests.support import serving
 from tests.support.marks import needs_isolation
 from tests.support.pinned_data import read_expected
@@ -128,6 +129,16 @@ def test_the_calls_of_a_kept_worker_are_read(stored):
 def test_the_new_files_of_a_run_are_downloaded(stored, tmp_path):
     stdout_of(stored, tmp_path, "job", "outputs", "-new", stored.job("new files").id)
     assert files_in(tmp_path) == {"logs/deep/copy.txt": "Grüße".encode(), "score.txt": b"1\n2\n3\n"}
+
+
+def test_the_causes_and_the_whole_log_of_failed_runs_are_read(tmp_path):
+    """Level 7 is the first that stores these."""
+    with opened(Path(__file__).with_name("v7"), tmp_path, {}) as stored:
+        raised = stored.job("exception")
+        assert raised.state()["Cause"] == "ValueError: loss is NaN"
+        assert list(raised.logs()) == [str(number) for number in range(LONG_LOG_LINES)]
+        assert stored.job("array without output").state()["Cause"] == "no item has written the output out"
+        assert stored.job("cancelled range").progress().failed == 1000
 
 
 def test_the_note_and_the_warning_of_a_version_are_read(stored, fixtures):
