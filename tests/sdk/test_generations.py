@@ -42,7 +42,7 @@ def test_a_script_declares_its_saves_and_any_generation_can_be_resumed_or_downlo
     assert cli(running, tmp_path, "run", "-resume", job.id, "-generation", first, "show.py").stdout == "1\n"
     assert cli(running, tmp_path, "shell", "-resume", job.id, "-generation", first, stdin="cat ckpt/*\n").stdout == "1"
     unknown = cli(running, tmp_path, "run", "-resume", job.id, "-generation", "none", "show.py")
-    assert (unknown.returncode, "has no generation 'none'" in unknown.stderr) == (1, True)
+    assert (unknown.returncode, "has no generation 'none'" in unknown.stderr) == (125, True)
     alone = cli(running, tmp_path, "run", "-generation", first, "show.py")
     assert (alone.returncode, "resume" in alone.stderr, "Traceback" in alone.stderr) == (1, True, False)
 
