@@ -8,9 +8,9 @@
 - `run_data/`, `history/`, `serving/`: the servers' side of run data, job history and endpoints
 
 `server.py` joins these parts, and `actors/server.py` assembles the server. `broker.py` is the class of the broker
-actor. A part gets what it uses, such as the replica and the router, and never the `Server`. Only the API's routes get
-the `Server`, and keep their caches in its `api_state`. `lint-imports` checks that `api/` lies above `server.py`, and
-`server.py` above `leader/`, `consensus/`, `regions/`, `rpc/` and `run_data/`.
+actor. A part gets what it uses, such as the replica and the router, and never the `Server`. Only the ingress's keeper
+and the API's routes get the `Server`; routes keep their caches in its `api_state`. `lint-imports` checks that `api/`
+lies above `server.py`, and `server.py` above `leader/`, `consensus/`, `regions/`, `rpc/` and `run_data/`.
 
 Followers validate and encode the jobs that they receive, and the jobs of a busy leader (`job_intake.py`).
 
