@@ -9,6 +9,7 @@ from typing import Any, Final
 
 import msgspec
 from aiohttp import web
+from msgspec.structs import replace
 
 from orch.common.protocols.to_node import LogsRequest
 from orch.core.operations.results import KeepResult
@@ -25,6 +26,7 @@ from orch.core.state.workloads.job_history import (
 from orch.core.watchers.history import expiring
 from orch.core.watchers.results import expiry_in
 from orch.model.errors import BadRequest, DataLost, NotFound, SystemFailure
+from orch.model.jobs.job import DEAD
 from orch.model.jobs.job_history import CUT, HistoryPiece, JobHistory, LogTail, ResultExpiry
 from orch.model.record import Record
 from orch.model.responses.write_responses import WriteResponse
@@ -37,6 +39,7 @@ from orch.server.api.http.history import last_state
 from orch.server.api.http.permissions import DELETE_BLOBS, MANAGEMENT, READ_HISTORY_HEALTH, READ_JOB, spaces
 from orch.server.api.http.query import Query
 from orch.server.api.http.routes import ask, call
+from orch.server.api.runs.item_counts import read_counts
 from orch.server.history.archived import ArchivedJob
 from orch.server.history.long_logs import open_long_log
 from orch.server.history.pieces import EVICTED
@@ -95,7 +98,12 @@ async def result_expiry(server: Server, query: Query) -> Any:
         with suppress(SystemFailure):  # without the record, only the job's kind is unknown
             past = await last_state(server, row)
             job = None if past is None else past.snapshot().job(query.namespace, job_id)
-    return msgspec.to_builtins(expiry_in(server.state(), job, row, server.history.policy, server.clock.now()))
+    expiry = expiry_in(server.state(), job, row, server.history.policy, server.clock.now())
+    if job is not None and job.status == DEAD and "results" in expiry.stored:
+        counts = await read_counts(job, server)  # only the call log says whether anything has finished
+        if counts is not None and not (counts.succeeded or counts.failed):
+            expiry = replace(expiry, stored=tuple(part for part in expiry.stored if part != "results"))
+    return msgspec.to_builtins(expiry)
 
 
 @call("/v1/history/keep", methods=("PUT",), needs=DELETE_BLOBS, params={"job": str})
