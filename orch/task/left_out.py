@@ -6,17 +6,30 @@ Paths start at the task directory.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 
 CODE = "local/code"
 HOME = "local/home"
 """The home that orch makes for a user who has none."""
+OWN_NAMES = (
+    r"\.orch-.*|bin|checkpoint|code|home|item-std(out|err)|items|lib|packages|plan\.json|project-copy|ray-start\.log"
+    r"|repository|slurm|stdin(-\w+)?|surroundings"
+)
+"""What orch itself puts into a run's `local`. Anything else there was written above the upload."""
 _BY_PRODUCTS = (
     r"/(__pycache__|\.git|\.venv|\.\w+_cache|\.ipynb_checkpoints|[^/]*\.egg-info|build/(lib|(lib|temp|bdist)\.[^/]*))"
 )
 """Caches, and what the installation of a project leaves."""
 _NEW_BY_PRODUCTS = rf"/(\.cache|uv\.lock)|\A{HOME}/(\.[^/]*|ray_bootstrap_config\.yaml)"
 """Tools also create these paths, but a change of an uploaded `uv.lock`, as by `uv add`, is the user's work."""
+
+
+def home_name(taken: Container[str]) -> str:
+    """The directory of a download that has the home's files. `taken` are the names in the working directory."""
+    name = "home"
+    while name in taken:
+        name += "_"
+    return name
 
 
 class LeftOut:

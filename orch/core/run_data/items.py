@@ -108,5 +108,6 @@ def item_generation(files: Manifest, item: Item, outputs: Collection[bytes]) -> 
     saved = moved(files.entries, item.checkpoint, CHECKPOINTS % item.number)
     output_entries = [entry for entry in files.entries if entry.path in outputs]
     prefix = INTERRUPTED + b"/%d/" % item.number
-    written = [replace(entry, path=prefix + manifests.local_path(entry.path)) for entry in output_entries]
+    home = manifests.home_place(output_entries)
+    written = [replace(entry, path=prefix + manifests.local_path(entry.path, home)) for entry in output_entries]
     return replace(files, entries=(*saved, *written), checkpoint=tree.parent_of(CHECKPOINTS))

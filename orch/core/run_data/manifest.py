@@ -16,6 +16,7 @@ from msgspec.structs import replace
 from orch.core.run_data.chunks import CHUNK_BYTES, digest_of
 from orch.model.errors import BadRequest
 from orch.model.run_data.stored import DIGEST_BYTES, split_digests
+from orch.task.left_out import home_name
 
 VERSION: Final = 1
 MAX_MANIFEST_BYTES: Final = 512 << 20
@@ -184,8 +185,17 @@ def entries_below(entries: Iterable[Entry], paths: Iterable[bytes]) -> list[Entr
     return [entry for entry in entries if (entry.path + b"/").startswith(prefixes)]
 
 
-def local_path(path: bytes) -> bytes:
+def home_place(entries: Iterable[Entry]) -> bytes:
+    """A directory for the files of a run's home, which none of these entries of its working directory uses."""
+    code = b"local/code/"
+    rivals = (entry.path.removeprefix(code) for entry in entries if entry.path.startswith(code + b"home"))
+    return home_name({path.partition(b"/")[0].decode(errors="replace") for path in rivals}).encode()
+
+
+def local_path(path: bytes, home: bytes = b"home") -> bytes:
     """A run's files are named from its working directory, and those of a job file from `local/`."""
+    if (path + b"/").startswith(b"local/home/"):
+        return home + path.removeprefix(b"local/home")
     for top in (b"local/code/", b"local/"):
         if path.startswith(top):
             return path[len(top) :]

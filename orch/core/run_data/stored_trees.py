@@ -10,7 +10,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from msgspec.structs import replace
 
-from orch.core.run_data.manifest import Entry, Kind, Manifest, Role, local_path
+from orch.core.run_data.manifest import Entry, Kind, Manifest, Role, home_place, local_path
 
 Decode: TypeAlias = Callable[[bytes], str]
 """Makes a name of a stored path, which need not be UTF-8."""
@@ -55,22 +55,24 @@ def overlay(trees: Iterable[Tree]) -> Tree:
 
 def tree_of(manifests: Iterable[Manifest], role: Role, decode: Decode) -> Tree:
     """A role's tree in the manifests of a job's tasks, oldest first."""
-    return overlay(_tree_in(manifest, role, decode) for manifest in manifests)
+    manifests = list(manifests)
+    home = home_place(entry for manifest in manifests for entry in (*manifest.stored_entries, *manifest.removed))
+    return overlay(_tree_in(manifest, role, decode, home) for manifest in manifests)
 
 
-def _tree_in(manifest: Manifest, role: Role, decode: Decode) -> Tree:
+def _tree_in(manifest: Manifest, role: Role, decode: Decode, home: bytes) -> Tree:
     def by_name(entries: Iterable[Entry]) -> dict[str, Entry]:
-        return {decode(local_path(entry.path)): _with_relative_link(manifest, entry) for entry in entries}
+        return {decode(local_path(entry.path, home)): _with_relative_link(manifest, entry, home) for entry in entries}
 
     return Tree(by_name(manifest.written(role)), by_name(manifest.left_alone(role)), by_name(manifest.deleted(role)))
 
 
-def _with_relative_link(manifest: Manifest, entry: Entry) -> Entry:
+def _with_relative_link(manifest: Manifest, entry: Entry, home: bytes) -> Entry:
     """An absolute link to another file of the task means nothing elsewhere."""
     if not (path := manifest.linked_path(entry)):
         return entry
-    directory = posixpath.dirname(local_path(entry.path))
-    return replace(entry, target=posixpath.relpath(b"/" + local_path(path + b"/"), b"/" + directory))
+    directory = posixpath.dirname(local_path(entry.path, home))
+    return replace(entry, target=posixpath.relpath(b"/" + local_path(path + b"/", home), b"/" + directory))
 
 
 def without_edits(manifest: Manifest) -> Manifest:

@@ -294,7 +294,7 @@ class _Stored:
     def _not_stored(self) -> list[str]:
         paths = (path for manifest in self._files.manifests for path in manifest.not_stored.paths)
         of_items = self._items.not_stored if self._items else []
-        return [*dict.fromkeys(decoded(local_path(path)) for path in paths), *of_items]
+        return [*dict.fromkeys(decoded(_name_on_node(path)) for path in paths), *of_items]
 
     def note(self, taken: FileKind | None, besides: Sequence[str] = ()) -> str:
         """Names the files outside the declared outputs and the checkpoint that are not among those `taken`."""
@@ -324,6 +324,12 @@ class _Stored:
             yield f"Created, changed or deleted only on the node: {listed(names, len(names) + unnamed)}"
         if hidden := self._hidden_count:
             yield f"The run edited or created {hidden} other file(s), which only a token with read-fs may download"
+
+
+def _name_on_node(path: bytes) -> bytes:
+    """As `local_path`, but a file above the upload has the path by which the run wrote it."""
+    is_above = path.startswith(b"local/") and not path.startswith((b"local/code/", b"local/home/"))
+    return b"../" * is_above + local_path(path)
 
 
 def _has_changes(tree: Tree) -> bool:

@@ -10,6 +10,8 @@ import shutil
 import stat
 from collections.abc import Callable, Mapping
 
+from ..left_out import home_name
+
 STORED_KINDS = (stat.S_IFREG, stat.S_IFDIR, stat.S_IFLNK)
 """Sockets, pipes and devices have no content that a download could restore."""
 
@@ -29,12 +31,14 @@ class Spool:
     def add(self, index: int, written: Mapping[str, os.stat_result]) -> bool:
         """Move an item's files here, and return whether it has any. Raises: OSError.
 
-        The names start at the working directory. `../home/a` becomes `home/a`.
+        The names start at the working directory. `../home/a` becomes `home/a`; see `home_name`.
         """
         names = [name for name in sorted(written) if stat.S_IFMT(written[name].st_mode) in STORED_KINDS]
+        home = home_name({name.partition("/")[0] for name in names})
         for name in names:
             mode = written[name].st_mode
-            target = f"{self._directory}/{index}/{name.removeprefix('../')}"
+            stored = home + name.removeprefix("../home") if name.startswith("../home/") else name.removeprefix("../")
+            target = f"{self._directory}/{index}/{stored}"
             directory = target if stat.S_ISDIR(mode) else os.path.dirname(target)
             if not os.path.isdir(directory):
                 os.makedirs(directory)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import threading
 import time
 from collections.abc import Callable, Collection
@@ -36,7 +37,7 @@ from orch.node.run_data.tasks.item_mark import Mark, read_mark
 from orch.node.run_data.tasks.publishing import check_gang, commit_candidates
 from orch.node.run_data.tasks.snapshot import FileChanged, Snapshot
 from orch.node.run_data.tasks.transfers import Notices, Transfer
-from orch.node.run_data.tasks.undeclared import Undeclared, find_undeclared, unreadable_files
+from orch.node.run_data.tasks.undeclared import Undeclared, files_above, find_undeclared, unreadable_files
 from orch.node.run_data.tasks.uploader import Subject, Taken, Uploader
 from orch.node.state.context import TaskContext
 
@@ -371,11 +372,16 @@ class Storer:
     def _undeclared(self) -> Undeclared:
         context = self._context
         mark = read_mark(context.directory) if has_items(context.alloc.job) else Mark()
-        if not keeps_written_files(context) or mark.takes_all:
+        if not keeps_written_files(context):
             return Undeclared()
         of_items = filter(None, (mark.checkpoint, *mark.outputs))
         declared = (*self._subject.paths.roots, *input_paths(context.task), *of_items)
+        volumes = (os.fsencode(mount.destination.strip("/")) for mount in context.task.volume_mounts)
+        above = files_above(context.directory, (*declared, *volumes), self._subject.baseline)
+        if mark.takes_all:
+            return Undeclared(above=above)
         found = find_undeclared(context.directory, declared, self._subject.baseline, scratch_paths(context))
+        found = found._replace(above=above)
         if context.alloc.fills_disk:  # the node needs the space now, so the run keeps only what it has reserved
             disk = context.alloc.group.ephemeral_disk
             return found.within(0 if disk is None else disk.size_mb * MIB)

@@ -6,7 +6,9 @@ For a run that declares no outputs, these files are its outputs. Any other run k
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Collection, Iterable
+from contextlib import suppress
 from pathlib import Path
 from types import MappingProxyType
 from typing import Final, NamedTuple
@@ -37,6 +39,8 @@ class Undeclared(NamedTuple):
     """The uploads that are gone, or that a power loss may have cut short."""
     listing_error: str = ""
     """Why there may be further files."""
+    above: tuple[bytes, ...] = ()
+    """The files above the upload, which are only named."""
 
     @property
     def kept(self) -> tree.Listing:
@@ -76,7 +80,8 @@ class Undeclared(NamedTuple):
     def names(self) -> Manifest:
         """A manifest with only the names of what is not stored."""
         unstored = tuple(sorted((*self.unstored, *self.deleted)))
-        return Manifest(left=self.left, left_count=len(self.left), unstored=unstored, unstored_count=len(unstored))
+        left = (*self.left, *self.above)
+        return Manifest(left=left, left_count=len(left), unstored=unstored, unstored_count=len(unstored))
 
 
 def watched_uploads(root: Path, entries: Iterable[Entry]) -> dict[bytes, tuple[bytes, tree.Status]]:
@@ -124,6 +129,23 @@ def find_undeclared(
     for path in baseline.other_uploads:
         listing.pop(path, None)
     return Undeclared(edited, listing, (), tuple(unreadable), tuple(deleted), listing_error)
+
+
+def files_above(root: Path, declared: Collection[bytes], baseline: tree.Baseline) -> tuple[bytes, ...]:
+    """What the run wrote to paths such as `../results`.
+
+    They are not stored, because they share `local` with orch's own files, whose names the submitter's version decides.
+    """
+    no_results = LeftOut(map(os.fsdecode, declared))
+    own = re.compile(f"local/({left_out.OWN_NAMES})")
+
+    def skips(path: bytes) -> bool:
+        return bool(own.fullmatch(os.fsdecode(path))) or no_results.has(os.fsdecode(path))
+
+    paths: set[bytes] = set()
+    with suppress(OSError):  # those found until then are named
+        paths.update(path for path, status in walk(root, [b"local"], skips) if status.kind is not Kind.DIRECTORY)
+    return tuple(sorted(paths.difference(baseline.other_uploads)))
 
 
 def unreadable_files(root: Path, files: tree.Listing) -> set[bytes]:
