@@ -18,12 +18,17 @@ ARCHIVE = ".zip"
 """Appended to the directory of this package in an upload, it names the archive of the other modules."""
 PLAN = "plan.json"
 SECRET_ARGUMENTS = "ORCH_ARGUMENTS"
-"""A secret with the position and the text of each argument that the plan, which is stored in clear, must not show."""
+"""A secret with the position and the text of each argument that the plan, which is stored in clear, must not show.
+
+That JSON is the first line. Each further line is a value to redact, because redaction also works line by line.
+"""
+SECRET_REQUIREMENTS = "ORCH_REQUIREMENTS"
+"""The same for the plan's `pip`."""
 
 
-def restore_arguments(*, into: list[str]) -> None:
-    """Complete the words of a command or a script. The program does not inherit the secret."""
-    for position, word in json.loads(os.environ.pop(SECRET_ARGUMENTS, "[]")):
+def restore_arguments(secret: str = SECRET_ARGUMENTS, *, into: list[str]) -> None:
+    """Complete the words of a command, a script or the requirements. The program does not inherit the secret."""
+    for position, word in json.loads(os.environ.pop(secret, "[]").partition("\n")[0]):
         into[position] = word
 
 
@@ -51,9 +56,14 @@ def main() -> int:
 def _start_run(local: str) -> int:
     with open(f"{local}/{PLAN}", "rb") as file:
         plan = json.load(file)
+    if names := plan.get("secrets"):
+        secrets = importlib.import_module(f"{PACKAGE}.redaction").OF_RUN
+        secrets.add(os.environ.get(name, "") for name in names)
+        secrets.add(importlib.import_module(f"{PACKAGE}.calls.withheld").texts())
     if sys.argv[1] == "calls":
         return int(importlib.import_module(f"{PACKAGE}.calls.start").run_calls(plan, local))
     restore_arguments(into=plan.get("command") or plan.get("script"))
+    restore_arguments(SECRET_REQUIREMENTS, into=plan.get("pip"))
     return int(importlib.import_module(f"{PACKAGE}.launch").start_upload(plan, local))
 
 

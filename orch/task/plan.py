@@ -38,6 +38,8 @@ class Plan(TypedDict, total=False):
     requirements: Sequence[str]
     project: str
     pins: Pins
+    secrets: list[str]
+    """The names of the variables whose values the task redacts from its outcomes and its own messages."""
     writable: list[str]
     scratch: list[str]
     """The paths whose files are no results, from the task directory."""

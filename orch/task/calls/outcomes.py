@@ -11,6 +11,7 @@ import base64
 import sys
 
 from ..node_api import Rejected, store
+from ..redaction import OF_RUN
 from . import heads
 
 TYPE_CHECKING = False
@@ -86,7 +87,8 @@ class Outcomes:
         outcome: dict[str, object] = {"Call": call, "IsError": is_error, "Attempt": attempt}
         if is_error:
             data, exception = split_error(data)
-            outcome["Exception"] = exception
+            data = OF_RUN.text(data.decode(errors="replace")).encode()
+            outcome["Exception"] = OF_RUN.text(exception)
             self._ready_bytes += len(exception)
         if len(data) <= (INLINE_ERROR_BYTES if is_error else INLINE_VALUE_BYTES):
             self._finish(outcome, heads.inline(data))

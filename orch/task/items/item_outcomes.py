@@ -23,6 +23,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from ..node_api import Rejected, store, store_blocks
+from ..redaction import OF_RUN
 from .item_record import IN_MANIFEST, INLINE, Head
 from .spool import Spool, size_of
 
@@ -85,7 +86,7 @@ class ItemOutcomes:
     def add(self, call: int, head: Head, logs: Sequence[Part], outputs: Mapping[str, os.stat_result]) -> None:
         """Take the outcome of a finished item. Afterwards the next item may overwrite the logs and the outputs."""
         self.count += 1
-        self._heads[call] = head
+        self._heads[call] = head._replace(error=OF_RUN.text(head.error)) if head.error else head
         try:
             self._add_outputs(call, outputs)
             if logs:
@@ -98,7 +99,7 @@ class ItemOutcomes:
 
     def add_exception(self, call: int, exception: str) -> None:
         """Take what has ended the Python of a failed item."""
-        self._exceptions[call] = exception
+        self._exceptions[call] = OF_RUN.text(exception)
         self._report_bytes += len(exception)
 
     def report(self) -> list[dict[str, object]]:

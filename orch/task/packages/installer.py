@@ -12,6 +12,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from .. import environment
+from ..redaction import OF_RUN, without_url_credentials
 from . import build_variables, certificates
 
 UV_CACHE = "uv-2"
@@ -26,9 +27,16 @@ PROGRESS_SECONDS = 10.0
 class InstallFailed(Exception):
     """The installer has printed the reason."""
 
+    def __str__(self) -> str:
+        return _redacted(super().__str__())
+
+
+def _redacted(text: str) -> str:
+    return OF_RUN.text(without_url_credentials(text))
+
 
 def say(text: str) -> None:
-    print(text, file=sys.stderr, flush=True)
+    print(_redacted(text), file=sys.stderr, flush=True)
 
 
 def warn(text: str) -> None:

@@ -12,6 +12,8 @@ from orch.cli.commands.overview import QUEUES
 from orch.cli.display.restore_report import warn_of_stops
 from orch.cli.flags import parse
 from orch.model.errors import BadRequest, NotFound
+from orch.sdk.jobs.stored_files import files_note
+from tests.support.cases import cases
 from tests.support.cli import run as run
 from tests.support.history import batch, world_of
 from tests.support.history import short_rounds as short_rounds
@@ -267,3 +269,62 @@ def test_a_restore_warns_only_of_running_allocations(world, capfd):
     warn_of_stops(call, {})
     warned = {line.partition(".")[0] for line in capfd.readouterr().err.splitlines() if line.endswith("will stop")}
     assert "still-running" in warned and "ended" not in warned
+
+
+def test_no_cause_of_a_call_or_an_item_has_a_secret(world, tmp_path, monkeypatch):
+    def fail():
+        raise ValueError(__import__("os").environ["KEY"])
+
+    monkeypatch.setenv("OF_SHELL", "canary-of-a-shell")
+    (tmp_path / "item.py").write_text(
+        "import argparse, os\n"
+        "assert os.environ['ORCH_ARRAY_INDEX'] == '0', os.environ['KEY']\n"
+        "argparse.ArgumentParser().parse_args()"
+    )
+    settings = {"cluster": orch.Cluster(world.client), "working_dir": tmp_path, "memory": 128, "cpu": 50}
+    settings["secrets"] = {"KEY": "canary-key"}
+    call = orch.function(**settings)(fail).submit()
+    items = orch.run_script(tmp_path / "item.py", "--token=canary-of-a-shell", array="0-1", max_parallel=1, **settings)
+    wait_until(lambda: call.status() == items.status() == "dead")
+    assert [world.client.get(f"/v1/state/job/{job.id}").data["Cause"] for job in (call, items)] == [
+        "ValueError: <redacted>",
+        "item 0: exit code 2: item.py: error: unrecognized arguments: --token=<redacted>; "
+        "item 1: AssertionError: <redacted>",
+    ]
+    with pytest.raises(Exception, match="ValueError: <redacted>") as raised:
+        call.result(60)
+    assert "canary" not in str(raised.value)
+
+
+@cases("options", a_script={}, an_array={"array": "0"})
+def test_files_of_the_home_and_above_the_upload_are_not_lost_silently(world, tmp_path, options):
+    (code := tmp_path / "code").mkdir()
+    script = "mkdir home ../results; echo 1 >home/x; echo 2 >../home/x; echo 3 >../results/model"
+    settings = {"cluster": orch.Cluster(world.client), "working_dir": code, "memory": 128, "cpu": 50}
+    job = orch.run_command("sh", "-c", script, **settings, **options)
+    job.wait("complete", 60)
+    job.download(out := tmp_path / "out")
+    files = {path.relative_to(out).as_posix(): path.read_text() for path in out.rglob("x")}
+    assert files == {"home/x": "1\n", "home_/x": "2\n"}
+    assert "only on the node: ../results/model\n" in files_note(world.client, ("default", job.id))
+
+
+def test_a_stopped_array_without_a_finished_item_has_no_results_to_keep(world, tmp_path):
+    settings = {"cluster": orch.Cluster(world.client), "working_dir": tmp_path, "node_pool": "empty"}
+    job = orch.run_command("true", array="0-2", **settings)
+    job.stop()
+    wait_until(lambda: job.status() == "dead")
+    world.client.request("PUT", "/v1/history/keep", None, {"job": job.id})
+    assert world.client.get("/v1/history/expiry", job=job.id).data["Stored"] == ["logs"]
+
+
+def test_no_line_of_orch_has_the_credentials_of_a_requirement(world, tmp_path):
+    """The installers reject the requirement before they open its URL."""
+    settings = {"cluster": orch.Cluster(world.client), "working_dir": tmp_path, "memory": 300, "cpu": 50}
+    line = "% @ https://canary-token@127.0.0.1:1/canary-key/a.whl"
+    job = orch.run_command("true", pip=[line], secrets={"KEY": "canary-key"}, **settings)
+    wait_until(lambda: job.status() == "dead", timeout=60)
+    shown = "https://<redacted>@127.0.0.1:1/<redacted>/a.whl"
+    own = [row for row in job.logs(stderr=True) if row.startswith(("installing", "could not install"))]
+    assert len(own) >= 2 and all(shown in row for row in own)
+    assert "canary" not in str([world.client.get(f"/v1/{kind}/{job.id}").data for kind in ("job", "state/job")])

@@ -29,7 +29,7 @@ from orch.sdk.launch.settings.run_devices import device_settings
 from orch.sdk.launch.settings.run_inputs import Volume, declared_name, output_name
 from orch.sdk.launch.settings.run_names import command_line, new_job_id
 from orch.sdk.launch.settings.run_variables import SECRET_BLOCK, RunVariables, env_files_of, variables_of
-from orch.sdk.launch.settings.secret_arguments import withhold_arguments
+from orch.sdk.launch.settings.secret_arguments import withhold_arguments, withhold_requirements
 from orch.sdk.launch.uploads import git_state, upload
 from orch.sdk.launch.uploads.git_directory import git_directory
 from orch.sdk.launch.uploads.libraries import SAVING, saving_package
@@ -297,6 +297,15 @@ class RunOptions:
         variables.check(has_regions=has_regions)
         return plan, variables
 
+    def _with_secret_names(self, plan: Plan, variables: RunVariables) -> tuple[Plan, RunVariables]:
+        """Also withhold the requirements' credentials, and tell the task what to redact. Raises: BadRequest."""
+        if not self.job.get("regions"):
+            plan, variables = withhold_requirements(plan, variables)
+            variables.check(has_regions=False)
+        if variables.secrets:
+            plan = {**plan, "secrets": sorted(variables.secrets)}
+        return plan, variables
+
     def prepare(
         self,
         name: str,
@@ -331,6 +340,7 @@ class RunOptions:
             "ray": self.settings.get("ray", False),
             "writable": [one.destination for one in self._volumes if not one.read_only],
         }
+        plan, variables = self._with_secret_names(plan, variables)
         if scratch:
             plan["scratch"] = scratch
         if self.gang_size:

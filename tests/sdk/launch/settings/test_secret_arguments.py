@@ -3,8 +3,8 @@
 import os
 
 from orch.sdk.launch.settings.run_variables import RunVariables
-from orch.sdk.launch.settings.secret_arguments import withhold_arguments
-from orch.task.entry import SECRET_ARGUMENTS, restore_arguments
+from orch.sdk.launch.settings.secret_arguments import withhold_arguments, withhold_requirements
+from orch.task.entry import SECRET_ARGUMENTS, SECRET_REQUIREMENTS, restore_arguments
 from tests.support.cases import cases
 
 LONG = "canary-0123456789"
@@ -37,3 +37,20 @@ def test_the_plan_has_the_name_and_the_task_gets_the_value(monkeypatch, kind, st
 )
 def test_other_arguments_need_no_secret(plan):
     assert withhold_arguments(plan, VARIABLES, SHELL) == (plan, VARIABLES)
+
+
+@cases(
+    "line, shown",
+    a_password=("a @ https://me:p@ss@host/a.whl", "a @ https://<redacted>@host/a.whl"),
+    a_token_as_the_user=("git+https://token@host/a@v1", "git+https://<redacted>@host/a@v1"),
+    a_signed_url=("https://host/a.whl?sig=abc#sha256=1", "https://host/a.whl?<redacted>#sha256=1"),
+    a_secret_in_the_path=("https://host/sesame/a.whl", "https://host/<KEY>/a.whl"),
+)
+def test_only_the_task_gets_the_credentials_of_a_requirement(monkeypatch, line, shown):
+    plain = ["numpy>=2", "git+ssh://git@host/a@v1", "git+https://host/a@v1"]
+    assert withhold_requirements({"pip": plain}, VARIABLES) == ({"pip": plain}, VARIABLES)
+    plan, variables = withhold_requirements({"pip": [*plain, line]}, VARIABLES)
+    assert plan == {"pip": [*plain, shown]}
+    monkeypatch.setenv(SECRET_REQUIREMENTS, variables.secrets[SECRET_REQUIREMENTS])
+    restore_arguments(SECRET_REQUIREMENTS, into=plan["pip"])
+    assert plan == {"pip": [*plain, line]}
