@@ -16,11 +16,13 @@ OWN_NAMES = (
     r"|repository|slurm|stdin(-\w+)?|surroundings"
 )
 """What orch itself puts into a run's `local`. Anything else there was written above the upload."""
+CONVERTED = ".orch-converted-"
+"""Starts the name of orch's copy of a script with Windows's line ends."""
 _BY_PRODUCTS = (
     r"/(__pycache__|\.git|\.venv|\.\w+_cache|\.ipynb_checkpoints|[^/]*\.egg-info|build/(lib|(lib|temp|bdist)\.[^/]*))"
 )
 """Caches, and what the installation of a project leaves."""
-_NEW_BY_PRODUCTS = rf"/(\.cache|uv\.lock)|\A{HOME}/(\.[^/]*|ray_bootstrap_config\.yaml)"
+_NEW_BY_PRODUCTS = rf"/(\.cache|uv\.lock|{re.escape(CONVERTED)}[^/]*)|\A{HOME}/(\.[^/]*|ray_bootstrap_config\.yaml)"
 """Tools also create these paths, but a change of an uploaded `uv.lock`, as by `uv add`, is the user's work."""
 
 

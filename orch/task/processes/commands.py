@@ -8,30 +8,40 @@ import sys
 from codecs import BOM_UTF8
 from pathlib import Path
 
+from ..left_out import CONVERTED
+
 FIRST_LINE_BYTES = 4096
 
 
-def _repair(program: Path) -> None:
-    """Windows has no execute bit, and git there may end lines with CRLF, which Linux reads as part of a name."""
+def _repaired(program: Path) -> Path:
+    """Windows has no execute bit, and git there may end lines with CRLF, which Linux reads as part of a name.
+
+    Returns the program, or a converted copy beside it. A change of the program itself would be among the run's outputs.
+    """
     if not (
         program.is_file() and program.resolve().is_relative_to(Path.cwd()) and os.access(program, os.R_OK | os.W_OK)
     ):
-        return
+        return program
     with program.open("rb") as file:
         line = file.readline(FIRST_LINE_BYTES)
     is_script = line.removeprefix(BOM_UTF8).startswith(b"#!") or program.suffix in (".sh", ".bash")
     if not is_script and not line.startswith(b"\x7fELF"):
-        return
+        return program
     if line.startswith(BOM_UTF8) or (is_script and line.endswith(b"\r\n")):
         print(f"warning: {program} has CRLF line endings or a BOM; the run uses a converted copy", file=sys.stderr)
-        program.write_bytes(program.read_bytes().removeprefix(BOM_UTF8).replace(b"\r\n", b"\n"))
+        converted = program.read_bytes().removeprefix(BOM_UTF8).replace(b"\r\n", b"\n")
+        program = program.absolute().with_name(CONVERTED + program.name)
+        program.write_bytes(converted)
     if not os.access(program, os.X_OK):
         program.chmod(program.stat().st_mode | 0o111)
+    return program
 
 
 def find_program(name: str) -> str:
     """Exits if there is no such program."""
-    _repair(Path(shutil.which(name) or name))
+    given = Path(shutil.which(name) or name)
+    if (program := _repaired(given)) != given:
+        return str(program)
     if (found := shutil.which(name)) is None and not Path(name).exists():
         advice = "add its package with -pip, -requirements or -project"
         if "/" in name and not name.startswith("/"):
