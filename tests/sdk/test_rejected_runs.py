@@ -16,7 +16,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("cache")]
 
 def test_a_rejected_run_leaves_no_upload_and_a_limit_below_the_usage_gives_a_warning(running, tmp_path, capfd):
     root = running.cluster.client
-    root.put("/v1/namespace", {"Name": "small", "Policy": {"MaxStoredBytes": 3 << 20, "MaxPriority": 60}})
+    root.put("/v1/namespace", {"Name": "small", "Policy": {"MaxStoredBytes": 4 << 20, "MaxPriority": 60}})
     client = orch.Client(running.address, token=root.token, namespace="small")
     (script := tmp_path / "train.py").touch()
     (tmp_path / "data").write_bytes(os.urandom(2 << 20))

@@ -131,12 +131,12 @@ def test_a_wrong_setting_of_a_script_gets_advice(settings, error):
 @pytest.mark.parametrize(
     ("flag", "code", "message"),
     [
-        ("-kill-signal=SIGNOPE", 1, "Error: the kill signal 'SIGNOPE' is not the name of a signal"),
-        ("-kill-timeout=2h", 1, "kills a task after 1h0m0s: shorten the timeout"),
-        ("-resume=nope", 1, "Error: cannot resume from job 'nope': No job"),
-        ("-resume=", 1, "Error: resume is an earlier run"),
+        ("-kill-signal=SIGNOPE", 125, "Error: the kill signal 'SIGNOPE' is not the name of a signal"),
+        ("-kill-timeout=2h", 125, "kills a task after 1h0m0s: shorten the timeout"),
+        ("-resume=nope", 125, "Error: cannot resume from job 'nope': No job"),
+        ("-resume=", 125, "Error: resume is an earlier run"),
         ("-exclude=*.py", 0, "excluded, but uploaded because the run needs it: main.py"),
-        ("-include=data", 1, "Error: the included path data is a broken link to gone"),
+        ("-include=data", 125, "Error: the included path data is a broken link to gone"),
         ("-include=d*", 0, "Not uploaded (broken links): data"),
     ],
 )

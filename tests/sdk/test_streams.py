@@ -212,7 +212,7 @@ def test_missing_output_is_named(running, shell, tmp_path):
     code = "import os; open(os.environ['NOMAD_ALLOC_DIR'] + '/logs/main.stdout.3', 'w').write('late\\n')"
     write(tmp_path / "project", {"gap.py": code})
     done = shell("run gap.py")
-    assert (done.returncode, done.stdout) == (1, "late\n")
+    assert (done.returncode, done.stdout) == (125, "late\n")
     assert "stdout is incomplete: log rotation has removed 3 files at the start" in done.stderr
     logs = cli(running, tmp_path, "job", "logs", without_progress(done.stderr).split()[3])
     assert logs.returncode == 0 and "is incomplete: log rotation has removed 3 files" in logs.stderr

@@ -31,7 +31,7 @@ class Place(NamedTuple):
         task = {
             "Name": "t",
             "Driver": "mock_driver",
-            "Config": {"command": command},
+            "Config": {"run_for": "1000h", "stdout_string": command},
             "Resources": {"CPU": 100, "MemoryMB": 32},
         }
         group = {"Name": "g", "Count": count, "Tasks": [task]}

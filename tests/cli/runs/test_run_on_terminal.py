@@ -113,7 +113,7 @@ def test_a_run_that_waits_says_why_until_it_runs(terminal):
 
 
 def test_the_corrected_command_of_a_late_flag_can_be_typed(terminal):
-    _, corrected, _, passed = terminal.type("orch run train.py --gpus 1 'a b' -cpus 0.1", 1).splitlines()[:4]
+    _, corrected, _, passed = terminal.type("orch run train.py --gpus 1 'a b' -cpus 0.1", 125).splitlines()[:4]
     assert terminal.type(corrected.strip()).endswith("argv ['--gpus', '1', 'a b']\n")
     assert terminal.type(passed.strip()).endswith("argv ['--gpus', '1', 'a b', '-cpus', '0.1']\n")
 
@@ -129,7 +129,7 @@ def test_mistakes_get_advice_and_start_no_run(terminal):
         "-gpus 1 trian.sh": "there is no file trian.sh",
         "fit.R": "Name its interpreter first",
     }.items():
-        assert advice in terminal.type(f"orch run {line}", 1)
+        assert advice in terminal.type(f"orch run {line}", 125)
 
 
 def test_the_help_fits_one_screen(terminal):

@@ -30,6 +30,7 @@ DIFFERS: Final = {
     "253-config-validate": "the warnings are orch's own",
     "248-recommendation-list": _UNSUPPORTED,
     "016-operator-raft": _NUMBERS,
+    "031-job-run": "orch rejects the task's driver configuration, which has no command, before it sends the job",
     "033-job-validate": "orch also warns that the task's driver configuration has no command",
     "079-alloc-fs": "tasks write their output to files without pipes in between, so none are in the folder",
     "118-job-run": "a wrong value for a variable is said to come from the arguments, where Nomad names no place",

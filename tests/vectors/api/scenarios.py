@@ -33,6 +33,7 @@ NOT_PLAYED: Final = {
 DIFFERS: Final = (
     Differs("variables", "$.*", "variables can be filtered by their path", step=28),
     Differs("http_errors", "$.*", "another origin needs a token to read variables", step=45),
+    *(Differs("jobs_register_errors", "$.*", "orch rejects a service's unknown port", step=step) for step in (53, 62)),
     Differs("event_stream", "$.body*", "a plan that is accepted in full ends its evaluation in one write", step=9),
     *(Differs("enterprise_answers", "$.*", "orch has quotas", step=step) for step in range(6)),
     *(Differs("enterprise_answers", "$.text", UNSUPPORTED, step=step) for step in (*range(6, 12), 13)),

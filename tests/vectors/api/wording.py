@@ -73,7 +73,6 @@ _TASK_EVENTS: Final = {
 _WARNINGS: Final = {
     "jobs_plan": (20, 25),
     "jobs_register": (33,),
-    "jobs_register_errors": (53,),
     "discovery_prometheus_traefik": (0,),
     "python-nomad_batch_children": (8,),
 }

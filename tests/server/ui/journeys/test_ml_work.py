@@ -177,7 +177,7 @@ async def test_history_has_calls_owner_pipeline_and_attempts(browser: Browser, t
             await page.see("From history", "night shift", "39 of 40 done, 1 failed", "1 item ValueError: bad item 7")
             await page.audit("map-history")
             await page.open("jobs/report@default")
-            await page.wait("document.querySelector('.graph')?.textContent.includes('gang complete')")
+            await page.wait("document.querySelector('.graph')?.textContent.includes('gang succeeded')")
             await page.audit("pipeline-history")
             await page.open("jobs/gang@default/log")
             await page.see("[0] try 2", "Attempt 2.")
