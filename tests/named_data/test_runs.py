@@ -118,7 +118,7 @@ def test_an_array_reads_an_input_and_publishes_the_outputs_of_its_items(team):
 
 
 def test_an_array_without_files_fails(team):
-    assert "nothing is published" in team.cli(
+    assert "no item wrote data to out" in team.cli(
         "run", "-array", "0-1", "-max-parallel", "1", "-publish", "shards:out", "--", "true", code=1
     )
 

@@ -74,7 +74,7 @@ def follow_array(call: Call, job: JobHandle, settings: ProgramSettings) -> int:
         call.warn(f"{sweep.total - display.done} items did not finish: {unfinished}")
     if display.failed or unfinished:
         call.warn(f"`{call.command_for('job retry', job.id)}` runs the items without success again")
-    elif call.texts("output") and (code := _await_outcome(call, job)):
+    elif (call.texts("output") or published) and (code := _await_outcome(call, job)):
         return code
     else:
         name_published(call, job)
