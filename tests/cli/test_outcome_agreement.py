@@ -147,6 +147,12 @@ class Row(NamedTuple):
     first: Reason | None = None
     """The reason of an allocation that the job's outcome does not name."""
 
+    @property
+    def exit_code(self) -> int:
+        """Of `orch run`. `code` is that of the outcome and of `job run -wait`."""
+        is_programs = self.reason in (Reason.SUCCESS, Reason.EXIT_CODE, Reason.SIGNAL, Reason.OOM, Reason.TIME_LIMIT)
+        return self.code if is_programs else 125
+
 
 CAUSES: Final = {"signal": "killed by signal 9", "oom": "out of memory at its limit of", "limit": "time limit"}
 """What a wait says where an outcome has the text of Nomad's event."""
@@ -269,7 +275,7 @@ def _assert_surfaces(name: str, client: Client, run: Run, monkeypatch: pytest.Mo
     assert any(line.split()[0] == name and f"dead ({row.status})" in line for line in listed)
     monkeypatch.setattr(runs, "start_command", lambda *_, **__: handle)  # flags cannot express every row's job
     followed = run("run", "--", "true")
-    assert (followed.code, row.says in followed.err) == (row.code, True), followed
+    assert (followed.code, row.says in followed.err) == (row.exit_code, True), followed
 
     assert handle.outcome() == outcome
     if row.code:
@@ -279,7 +285,8 @@ def _assert_surfaces(name: str, client: Client, run: Run, monkeypatch: pytest.Mo
         handle.wait("complete", 30)
 
     shown = client.get("/v1/ui/job", job=name).data
-    assert (shown["Status"], shown["Outcome"]) == (row.status, outcome | {"Failures": outcome["Failures"] or None})
+    word = {"complete": "succeeded"}.get(row.status, row.status)
+    assert (shown["Status"], shown["Outcome"]) == (word, outcome | {"Failures": outcome["Failures"] or None})
     series = [one["Labels"] for one in client.get("/v1/metrics").data["Gauges"] if one["Name"].endswith("job.outcome")]
     assert [(one["outcome"], one["reason"]) for one in series if one["job"] == name] == [(row.status, row.reason)]
     client.put("/v1/jobs", {"Job": {"ID": f"after-{name}", **batch(task("true"), Orch={"After": [name]})}})

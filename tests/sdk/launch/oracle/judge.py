@@ -116,8 +116,9 @@ def _observations(case, local, remote):
 
 
 def _process(case, local, remote):
-    if local.code != remote.code:
-        yield Fault("exit code", local.code, remote.code)
+    code = case.option("exit code") or local.code
+    if code != remote.code:
+        yield Fault("exit code", code, remote.code)
     order = sorted if case.form == "array" else list
     if order(local.stdout) != order(remote.stdout):
         yield Fault("stdout", local.stdout, remote.stdout)

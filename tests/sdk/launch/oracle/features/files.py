@@ -123,4 +123,6 @@ def volumes(random, form):
             files=random.choice([{}, {"runs/sweep/uploaded": "uploaded"}]),
             settings=uploading(form, **VOLUME, **({"outputs": [output]} if output else {})),
             effects=["probe.link('runs', '@VOLUME@')", "probe.write(f'runs/sweep/{item}', 'score')"],
+            options={"exit code": 1} if output else {},  # nothing behind a link is stored
+            notices=[("no item has written the output", output)] if output else [],
         )  # fmt: skip

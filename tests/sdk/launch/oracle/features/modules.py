@@ -153,7 +153,8 @@ def code(random, form):
             },
         ),
         Feature(
-            "seed at import", imports=["import seeded"], probes={"seeded": "seeded.get()"},
+            "seed at import", imports=["import seeded"],
+            probes={"seeded": "seeded.get() if not item else 'each later call of a map has its own numbers'"},
             files={"seeded.py": "import random\nrandom.seed(7)\ndef get():\n    return random.random()\n"},
         ),
         Feature(
