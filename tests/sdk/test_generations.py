@@ -44,7 +44,7 @@ def test_a_script_declares_its_saves_and_any_generation_can_be_resumed_or_downlo
     unknown = cli(running, tmp_path, "run", "-resume", job.id, "-generation", "none", "show.py")
     assert (unknown.returncode, "has no generation 'none'" in unknown.stderr) == (125, True)
     alone = cli(running, tmp_path, "run", "-generation", first, "show.py")
-    assert (alone.returncode, "resume" in alone.stderr, "Traceback" in alone.stderr) == (1, True, False)
+    assert (alone.returncode, "resume" in alone.stderr, "Traceback" in alone.stderr) == (125, True, False)
 
 
 def test_local_saves_stay_out_of_a_resumed_checkpoint(running, start, tmp_path):

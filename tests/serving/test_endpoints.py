@@ -49,8 +49,8 @@ def running(endpoint):
     return [one for one in endpoint.job.allocations() if one["ClientStatus"] in ("pending", "running")]
 
 
-def wait_for_sleep(endpoint):
-    wait_until(lambda: endpoint.status()["State"] == "sleeping" and not running(endpoint), timeout=90, interval=0.1)
+def wait_for_sleep(endpoint, state="sleeping"):
+    wait_until(lambda: endpoint.status()["State"] == state and not running(endpoint), timeout=90, interval=0.1)
 
 
 def do(world, work):
@@ -104,7 +104,7 @@ def test_an_endpoint_sleeps_survives_collection_and_wakes_with_a_release_from_me
 
 def test_a_wait_reports_a_failed_release_while_its_endpoint_sleeps(cluster):
     broken = cluster.submit(endpoint_job("failing", MinReplicas=0, task={"Config": {"command": "/bin/false"}}))
-    wait_for_sleep(orch.endpoint("failing", cluster=cluster))
+    wait_for_sleep(orch.endpoint("failing", cluster=cluster), "failed")
     with pytest.raises(orch.OrchError, match="its deployment finished: Failed"):
         broken.wait("healthy", 90)
 

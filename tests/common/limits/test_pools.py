@@ -333,15 +333,16 @@ def run_data(site: Site) -> None:
 
 
 def history(site: Site) -> None:
-    jobs = [team.finish("head -c 120000 /dev/urandom").job.id for team in (site.b, site.a, site.a)]
+    """The logs are short, because a job with a long log has a date, until which no limit applies."""
+    jobs = [team.finish("head -c 120000 /dev/urandom").job.id for team in (site.b, *[site.a] * 8)]
 
     def evicted(state: Any) -> list[str]:
         if sum(bool(row.logs) for row in histories(state).values() if row.job_id in jobs) < len(jobs):
             return []
-        policy = replace(site.server.history.policy, max_mb=0.3)
+        policy = replace(site.server.history.policy, max_mb=1)
         return [key[1] for key in trim(state, policy, now=site.server.clock.now()).evicted]
 
-    assert until(lambda: site.cluster.read(evicted)) in ([jobs[1]], [jobs[2]])
+    assert until(lambda: site.cluster.read(evicted)) in [[job] for job in jobs[1:]]
 
 
 EXHAUST: dict[Pool, Callable[[Site], None]] = {
