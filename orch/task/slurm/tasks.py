@@ -6,7 +6,6 @@
 from __future__ import annotations
 
 import os
-import select
 import signal
 import subprocess
 import threading
@@ -18,6 +17,7 @@ from typing import IO, TypedDict
 from ..processes.children import CHUNK_BYTES, FORWARDED
 from ..processes.commands import interpreter_for
 from ..processes.stopping import Stop, kill_tree, stop_signals
+from ..readiness import is_ready
 
 POLL_SECONDS = 0.02
 STALL_SECONDS = 0.1
@@ -128,9 +128,9 @@ class Tasks:
         with source, suppress(OSError):
             while chunks_left:
                 has_ended = self._has_ended
-                is_ready = bool(select.select([source], [], [], STALL_SECONDS)[0])
-                data = os.read(source.fileno(), CHUNK_BYTES) if is_ready else b""
-                if not data and (is_ready or has_ended):
+                is_readable = is_ready(source.fileno(), STALL_SECONDS)
+                data = os.read(source.fileno(), CHUNK_BYTES) if is_readable else b""
+                if not data and (is_readable or has_ended):
                     break
                 chunks_left -= has_ended
                 rest += data
