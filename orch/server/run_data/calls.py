@@ -559,7 +559,10 @@ class CallLogs:
 
     async def _read(self, log: _Log, name: str) -> LogEntry:
         if (data := await self._store.read(log.owner, name)) is None:
-            raise DataLost(f"stored run data is lost: no server has blob {name} of job {log.owner[1]!r}")
+            # A server that has stopped leading may not have applied its own last write yet.
+            raise self._if_leading(
+                log, DataLost(f"stored run data is lost: no server has blob {name} of job {log.owner[1]!r}")
+            )
         return unpack(data, LogEntry)
 
     async def _append(self, log: _Log, entry: LogEntry) -> None:
