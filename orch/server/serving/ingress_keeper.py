@@ -35,6 +35,8 @@ RETRY_SECONDS: Final = 5.0
 SCAN_SECONDS: Final = 0.02
 """The least time between two comparisons of the routes."""
 SYNC_SECONDS: Final = 5.0
+GREETING_SECONDS: Final = 5.0
+"""An ingress that is stopping may accept a link and never answer. That counts as a broken link."""
 
 
 @final
@@ -122,7 +124,7 @@ class IngressKeeper:
         except OSError:
             return False
         with closing(writer), suppress(OSError, NoLeader):
-            if await receive(reader) != self._config:
+            if await asyncio.wait_for(receive(reader), GREETING_SECONDS) != self._config:
                 return False
             if self._is_stopped:
                 await retire(self._config.directory)
