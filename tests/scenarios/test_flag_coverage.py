@@ -157,7 +157,7 @@ NAMED: Final = {
     ),
     "server/history/test_results.py::test_a_result_shows_its_expiry_and_one_command_keeps_it": "job keep -undo",
     "sdk/test_attempts.py::test_a_gang_can_restore_only_each_ranks_own_files": "run -restore-own-files",
-    "sdk/test_slurm_scripts.py::test_an_ignored_command_does_nothing_but_a_missing_output_fails_an_array": (
+    "sdk/test_slurm_scripts.py::test_an_ignored_command_does_nothing": (
         "run -slurm-ignore"
     ),
     "cli/runs/test_run_on_terminal.py::test_a_program_runs_from_a_subdirectory": "run -root",

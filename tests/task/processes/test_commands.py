@@ -22,8 +22,9 @@ from tests.support.cases import cases
 )
 def test_repair_of_an_uploaded(local, name, content, repaired, is_executable):
     Path(name).write_bytes(content)
-    assert find_program(f"./{name}") == f"./{name}"
-    assert (Path(name).read_bytes(), os.access(name, os.X_OK)) == (repaired, is_executable)
+    program = Path(find_program(f"./{name}"))
+    assert (program.read_bytes(), os.access(program, os.X_OK)) == (repaired, is_executable)
+    assert (program.absolute().parent, Path(name).read_bytes()) == (Path.cwd(), content)
 
 
 @pytest.mark.parametrize(("name", "advice"), [("tool", "-pip"), ("/bin/no/tool", "-pip"), ("build/tool", "-include")])

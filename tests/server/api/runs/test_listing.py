@@ -124,57 +124,47 @@ async def test_a_filter_lists_only_the_collected_jobs_whose_records_fit(server):
     assert await listed(holder_of("read-job", namespace="other"), namespace="*") == ("", 0)
 
 
-class Logs:
-    """A server whose logs end with the next of the `exceptions`."""
+class CallLog:
+    """A server whose call log gives the next of the `exceptions` at each read."""
 
     def __init__(self, monkeypatch, *exceptions):
         self.api_state, self.left = ApiState(), list(exceptions)
-        monkeypatch.setattr(causes.nodes, "log_end", self.log_end)
+        monkeypatch.setattr(causes, "calls_of", self.calls_of)
 
-    async def log_end(self, *_):
+    async def calls_of(self, *_):
         if isinstance(exception := self.left.pop(0), Exception):
             raise exception
-        return exception and SimpleNamespace(exception=exception)
+        groups = [SimpleNamespace(exception=exception)]
+        return SimpleNamespace(groups=groups, total=1, are_items=False, is_reading=exception == "early")
 
-    def cause(self, job, principal=EVERYBODY):
-        return causes.cause_of(self, Query(principal=principal), Run(job, state_of))
+    def cause(self, job):
+        return causes._cause_of_calls(self, Run(job, state_of))
 
 
 @cases(
     "first, change, expected",
     is_remembered=("first", {}, ["first", "first"]),
-    of_a_run_that_never_started=(None, {}, ["", ""]),
+    is_read_again_until_all_calls_were_read=("early", {}, ["early", "second"]),
     is_read_again_after_an_error=(NoLeader(), {}, ["", "second"]),
     is_read_again_after_a_timeout=(TimeoutError(), {}, ["", "second"]),
     of_another_version=("first", {"version": 1}, ["first", "second"]),
     of_a_later_namesake=("first", {"create_index": 2}, ["first", "second"]),
     of_another_namespace=("first", {"namespace": "other"}, ["first", "second"]),
 )
-async def test_the_cause(monkeypatch, first, change, expected):
-    logs, job = Logs(monkeypatch, first, "second"), run("train", 1)
-    assert [await logs.cause(job), await logs.cause(job.changed(**change))] == expected
+async def test_the_cause_of_calls(monkeypatch, first, change, expected):
+    log, job = CallLog(monkeypatch, first, "second"), run("train", 1)
+    assert [await log.cause(job), await log.cause(job.changed(**change))] == expected
 
 
 async def test_a_remembered_cause_still_needs_the_permission_for_logs(monkeypatch):
-    logs, job = Logs(monkeypatch, "KeyError"), run("train", 1)
-    await logs.cause(job)
-    assert await capabilities_for(lambda principal: logs.cause(job, principal), "read-job") == {"read-logs", "read-fs"}
-
-
-async def test_the_cause_of_calls_is_remembered_only_when_all_calls_were_read(monkeypatch):
-    def calls(exception, is_reading=False):
-        groups = [SimpleNamespace(exception=exception)] * bool(exception)
-        return SimpleNamespace(groups=groups, total=1, are_items=False, is_reading=is_reading)
-
-    found = [calls("early", is_reading=True), calls("final"), calls("")]
-    monkeypatch.setattr(causes, "calls_of", lambda *_: asyncio.sleep(0, found.pop(0)))
-    logs = Logs(monkeypatch, "the worker crashed")
-    assert [await logs.cause(run("map", 1)) for _ in range(3)] == ["early", "final", "final"]
-    assert await logs.cause(run("without-failed-calls", 2)) == "the worker crashed"
+    log, run_ = CallLog(monkeypatch, "KeyError"), Run(run("train", 1), state_of)
+    await log.cause(run_.job)
+    admitting = await capabilities_for(lambda who: causes.cause_of(log, Query(principal=who), run_), "read-job")
+    assert admitting == {"read-logs", "read-fs"}
 
 
 async def test_an_unfinished_run_has_no_cause_yet(server, monkeypatch):
-    Logs(monkeypatch, "KeyError")
+    CallLog(monkeypatch, "KeyError", "KeyError")
     for name, status, cause in (("waiting", "pending", ""), ("dead", "complete", "KeyError")):
         await register(server, name, status=status, **RUN)
         assert await call(run_cause, server, job=name) == {"Cause": cause}
