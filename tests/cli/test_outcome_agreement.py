@@ -275,7 +275,7 @@ def _assert_surfaces(name: str, client: Client, run: Run, monkeypatch: pytest.Mo
     assert any(line.split()[0] == name and f"dead ({row.status})" in line for line in listed)
     monkeypatch.setattr(runs, "start_command", lambda *_, **__: handle)  # flags cannot express every row's job
     followed = run("run", "--", "true")
-    assert (followed.code, row.says in followed.err) == (row.exit_code, True), followed
+    assert (followed.code, CAUSES.get(name, row.says) in followed.err) == (row.exit_code, True), followed
 
     assert handle.outcome() == outcome
     if row.code:
@@ -314,7 +314,9 @@ def test_all_surfaces_agree(
         waited = run("job", "run", "-wait", str(tmp_path / "job.json"))
         assert acted is None or acted.result() is None
     is_collected = row.reason is Reason.UNKNOWN  # which happens only after the wait
-    assert (waited.code, row.says in waited.err) == ((0, False) if is_collected else (row.code, True)), waited
+    assert (waited.code, CAUSES.get(name, row.says) in waited.err) == (
+        (0, False) if is_collected else (row.code, True)
+    ), waited
     wait_until(lambda: all(one.is_client_terminal for one in _allocs(cluster, name)), "the tasks to exit")
     if is_collected:
         _collect(cluster, name)

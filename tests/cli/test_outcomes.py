@@ -29,10 +29,10 @@ def test_batch_jobs_show_their_outcome(run: Run, tmp_path: Path) -> None:
     assert run("job", "run", "-wait", job(tmp_path, "o-good", "true")).code == 0
     assert run("job", "run", "-wait", job(tmp_path, "o-all", "true", NO_RESTART, "sysbatch")).code == 0
     failed = run("job", "run", "-wait", job(tmp_path, "o-bad", "exit 3"))
-    assert (failed.code, failed.err.partition(") ")[2]) == (3, "failed: Exit Code: 3\n")
+    assert (failed.code, failed.err) == (3, "o-bad: failed (exited with code 3)\n")
     late = run("job", "run", "-wait", job(tmp_path, "o-late", "exec sleep 300", 'max_run_duration = "1s"'))
     assert late.code == 124
-    assert "exceeded max_run_duration" in late.err
+    assert "o-late: failed (reached its time limit)" in late.err
     expected = {"o-good": "dead (complete)", "o-all": "dead (complete)", "o-bad": "dead (failed)"}
     assert (expected | {"o-late": "dead (failed)"}).items() <= statuses(run).items()
     assert statuses(run, "nomad")["o-bad"] == "dead"

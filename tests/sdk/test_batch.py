@@ -105,7 +105,7 @@ def test_failed_dependency_is_reported_everywhere(running, tmp_path):
     status = _cli(running, "job", "status", third.id).stdout
     assert why in status and "dead (failed)" in status
     waited = _cli(running, "job", "run", "-wait", str(tmp_path / "second.hcl"))
-    assert waited.returncode == 1 and 'did not start: dependency "first" failed' in waited.stderr
+    assert waited.returncode == 1 and 'dependency "first" failed' in waited.stderr
     with pytest.raises(OrchError, match='there is no job "nothing"'):
         running.cluster.submit(batch_job("fourth", "true", after=["nothing"]))
 

@@ -19,18 +19,16 @@ from orch.cli.commands.alloc.port_forward import forward_run
 from orch.cli.commands.job import outputs
 from orch.cli.commands.job import run as job_run
 from orch.cli.commands.named_data import name_published
-from orch.cli.display import outcome
 from orch.cli.failure import Failure
 from orch.cli.late_flags import reject_late_flags
 from orch.cli.runs import run_help, run_line
-from orch.cli.runs.run_end import record_of
+from orch.cli.runs.run_end import record_of, report_end
 from orch.cli.runs.run_flags import settings_of
 from orch.cli.runs.run_hints import hint_for
 from orch.cli.runs.run_line import FLAGS, JOB_FLAGS, SHARED_FLAGS
 from orch.cli.runs.run_placement import announce, warn_if_unfit
-from orch.model import responses
 from orch.model.errors import Forbidden, OrchError
-from orch.model.jobs.state import OWN_FAILURE
+from orch.model.jobs.state import OWN_FAILURE, State
 from orch.sdk.client import api
 from orch.task.pasting import shell_word
 
@@ -222,7 +220,8 @@ def name_left_files(call: Call, job: JobHandle) -> None:
     from orch.sdk.jobs.stored_files import files_note
 
     with suppress(OrchError, KeyboardInterrupt):
-        is_stopping = any(alloc["ClientStatus"] == "running" for alloc in job._allocations())
+        state = job._state()[0]
+        is_stopping = state["HasStarted"] and not state["IsFinished"]
         if note := files_note(job.client, (job.namespace, job.id)):
             call.warn(note)
         elif is_stopping:
@@ -248,11 +247,10 @@ def _explain_failure(call: Call, job: JobHandle, problem: str) -> int:
     state = next(state for state in job._watch("complete", math.inf, time.monotonic()) if state["IsFinished"])
     if state["Reason"] == Reason.OOM:
         call.warn(f"The run needs more than its {call.text('memory') or 'default'} memory: raise -memory")
-    try:
-        outcome.report(call, job.id, job._outcome())
-    except Failure as failure:
-        if text := str(failure) if state["Slots"] else problem:
-            call.warn(text)
+    if state["State"] in (State.FAILED, State.STOPPED):
+        report_end(call, state)
+    else:  # the wait has failed, as when a later version has replaced the run
+        call.warn(problem)
     return state["ExitCode"] or OWN_FAILURE
 
 
@@ -296,37 +294,10 @@ def _stop_and_wait(call: Call, job: JobHandle) -> None:
 
 def _announce_requeues(call: Call, job: JobHandle, over: Event) -> None:
     """Say when the run returns to the queue, since its output only pauses and then starts again."""
-    announced, seen = 0, set[str]()
+    announced = 0
     while not over.wait(REQUEUE_POLL_SECONDS):
         with suppress(OrchError):  # the wait for the job reports errors
-            allocs = job._allocations()
-            if not any(map(_restart_reasons, allocs)):
-                continue
-            from orch.model.allocs.exit_rules import FAIL, MAX_REQUEUES, REQUEUE  # imports the whole job model
-
-            if any(FAIL in _restart_reasons(one) for one in allocs):
-                return
-            for stub in (one for one in reversed(allocs) if one["ID"] not in seen and REQUEUE in _restart_reasons(one)):
-                number = api.get_allocation(stub["ID"], namespace=job.namespace).send(job.client).get("Requeues", 0) + 1
-                seen.add(stub["ID"])
-                if announced < number <= MAX_REQUEUES:  # the members of a gang share a number
-                    call.warn(f"Requeue {number}: {_requeue_cause(stub)}")
-                    announced = number
-
-
-def _requeue_cause(alloc: responses.AllocationListStub) -> str:
-    from orch.model.allocs.exit_rules import HOST_FAULT, OUT_OF_TIME, REBOOTED  # imports the whole job model
-
-    kinds = {event["Type"] for state in (alloc["TaskStates"] or {}).values() for event in state["Events"] or ()}
-    if REBOOTED in kinds:
-        return "the run's host has rebooted, and the run starts again from its stored files"
-    if HOST_FAULT in kinds:
-        return "the disk of the run's host has failed or is full, and the run is queued again"
-    if OUT_OF_TIME in kinds:
-        return "the run has reached its time limit, and is queued again"
-    return "the run has exited with a code that queues it again"
-
-
-def _restart_reasons(alloc: responses.AllocationListStub) -> set[str]:
-    failed = (state for state in (alloc["TaskStates"] or {}).values() if state["Failed"])
-    return {event["RestartReason"] for state in failed for event in state["Events"] or ()}
+            requeue = job._state()[0].get("Requeue")
+            if requeue is not None and requeue["Number"] > announced:
+                call.warn(f"Requeue {requeue['Number']}: {requeue['Cause']}")
+                announced = requeue["Number"]

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import shutil
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from typing import Final
 
 from orch.cli.command import Call
@@ -12,11 +11,7 @@ from orch.cli.display.columns import fitted
 from orch.cli.display.render import NARROWEST, age, duration, table
 from orch.cli.display.run_summary import listed_command
 from orch.cli.display.terminal import one_line
-from orch.cli.runs.run_fit import shortage
-from orch.model.errors import OrchError
-from orch.model.jobs.state import State
 from orch.model.runs.listing import JobListing, ListedJob
-from orch.sdk.client import api
 
 SHOWN_UNFINISHED: Final = 50
 SHOWN_FINISHED: Final = 10
@@ -54,26 +49,13 @@ def job_table(call: Call, jobs: Sequence[ListedJob]) -> str:
         "Command": _command,
     }
     rows = [list(columns), *([one_line(cell(job)) or BLANK for cell in columns.values()] for job in jobs)]
-    shortages = _shortages(call, jobs)
-    causes = [one_line(shortages.get((job.namespace, job.id)) or _cause(job)) for job in jobs]
+    causes = [one_line(_cause(job)) for job in jobs]
     if not call.is_terminal and not any(causes):
         return table(rows)
     if not call.is_terminal:
         return table([*row, cause or BLANK] for row, cause in zip(rows, ["Cause", *causes], strict=True))
     width = max(shutil.get_terminal_size().columns, NARROWEST)
     return "\n".join(fitted(rows, width, empty=BLANK, notes=causes))
-
-
-def _shortages(call: Call, jobs: Sequence[ListedJob]) -> dict[tuple[str, str], str]:
-    """What the runs that cannot fit need, with numbers, by namespace and ID. Each run costs a request."""
-    unfit = [job for job in jobs if job.is_run and job.state == State.CANNOT_FIT]
-    shortages = {}
-    with suppress(OrchError):  # a token that may not read nodes gets the scheduler's message
-        nodes = api.get_nodes(resources=True).send(call.client) if unfit else []
-        for job in unfit[:SHOWN_UNFINISHED]:
-            document = api.get_job(job.id, namespace=job.namespace).send(call.client)
-            shortages[job.namespace, job.id] = shortage(document, nodes)
-    return shortages
 
 
 def _own_name(job: ListedJob) -> str:

@@ -5,8 +5,6 @@ from __future__ import annotations
 from typing import Unpack
 
 from orch.cli.command import Call
-from orch.cli.display.render import short
-from orch.cli.failure import Failure
 from orch.model import responses
 from orch.model.errors import NotFound
 from orch.sdk.client import api
@@ -28,22 +26,3 @@ def finished_outcome(call: Call, job: responses.Job) -> responses.Outcome | None
     except NotFound:
         return None
     return outcome if outcome["Reason"] else None
-
-
-def report(call: Call, job_id: str, outcome: responses.Outcome) -> None:
-    """Print the failures of a job that was waited for. Raises: Failure with the job's exit code, unless that is 0."""
-    if not outcome["ExitCode"]:
-        return
-    failures = outcome["Failures"] or ()
-    for one in failures:
-        call.warn(f"Allocation {short(one['ID'])} ({one['Name']}) failed: {one['Termination']['Message']}")
-    if failures:
-        more = outcome["FailureCount"] - len(failures)
-        text = f"{more} more allocations failed" if more else ""
-    elif outcome["Status"] == "stopped":
-        text = f'Job "{job_id}" was stopped before it finished'
-    else:
-        verbs = {"dependency": "did not start:", "unplaced": "finished with"}
-        verb = verbs.get(outcome["Reason"] or "", "has finished, and")
-        text = f'Job "{job_id}" {verb} {outcome["Message"]}'
-    raise Failure(text, code=outcome["ExitCode"])

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from orch.cli.command import Call
+from orch.cli.display.render import short
 from orch.cli.failure import Failure
 from orch.cli.run_lookup import read_listing
 from orch.model import responses
@@ -32,6 +33,15 @@ def ending(state: responses.JobState) -> str:
     """For example `train-1b14: failed (exited with code 3)`."""
     cause = f" ({state['Cause']})" if state["Cause"] else ""
     return f"{state['ID']}: {state['State']}{cause}"
+
+
+def report_end(call: Call, state: responses.JobState) -> None:
+    """Say how a job has ended without success, and which of several allocations is at fault."""
+    call.warn(ending(state))
+    slots, fault = state["Slots"] or {}, state["Fault"]
+    if fault is not None and state["State"] == State.FAILED and sum(slots.values()) > 1:
+        counts = ", ".join(f"{count} {status}" for status, count in sorted(slots.items()))
+        call.warn(f"The cause is that of allocation {short(fault['AllocID'])} ({fault['Name']}). Allocations: {counts}")
 
 
 def record_of(call: Call, job_id: str) -> dict[str, object]:

@@ -12,13 +12,11 @@ from threading import Event, Thread
 from typing import TYPE_CHECKING, Any, Final, final
 
 from orch.cli.command import Call
-from orch.cli.runs import run_fit
 from orch.model import responses
-from orch.model.errors import Forbidden, OrchError, SystemFailure
+from orch.model.errors import OrchError, SystemFailure
 from orch.model.jobs.state import State
 from orch.model.spec.python.run_settings import RunSettings
-from orch.model.util.sizes import MHZ_PER_CPU
-from orch.sdk.client import api
+from orch.model.util.sizes import MHZ_PER_CPU, describe_mib, plural
 
 if TYPE_CHECKING:
     from orch.sdk.jobs.handle import JobHandle
@@ -66,8 +64,9 @@ def _announce_overflow(call: Call, job: JobHandle, *, has_devices: bool, into: E
 def warn_if_unfit(call: Call, job: JobHandle) -> None:
     """Say so if the ready nodes could not hold the run even if they were empty."""
     with suppress(OrchError):  # the run is submitted, whatever becomes of this warning
-        if _after_scheduler(job)["State"] == State.CANNOT_FIT:
-            call.warn(_why_unfit(call, job))
+        state = _after_scheduler(job)
+        if state["State"] == State.CANNOT_FIT:
+            call.warn(_why_unfit(call, job, state))
 
 
 def _after_scheduler(job: JobHandle) -> responses.JobState:
@@ -158,7 +157,7 @@ def _await_start(call: Call, job: JobHandle, line: _DrawnLine | _LoggedLines) ->
                 reason = shown
             if reason != shown:
                 is_unfit = reason == State.CANNOT_FIT
-                line.explain(_why_unfit(call, job) if is_unfit else reason, stays=is_unfit)
+                line.explain(_why_unfit(call, job, state) if is_unfit else reason, stays=is_unfit)
         except SystemFailure as error:
             reason = _OUTAGE
             if shown != _OUTAGE:
@@ -178,11 +177,9 @@ def _reason(state: responses.JobState) -> str:
     return _PREPARING if state["Slots"] else _SCHEDULING
 
 
-def _why_unfit(call: Call, job: JobHandle) -> str:
-    shortage = ""
-    with suppress(Forbidden):
-        shortage = run_fit.shortage(job._get(), api.get_nodes(resources=True).send(job.client))
-    reason = f"it {shortage}" if shortage else f"`{call.command_for('job status', job.id)}` says why"
+def _why_unfit(call: Call, job: JobHandle, state: responses.JobState) -> str:
+    cause = state["Cause"]
+    reason = f"it {cause}" if cause.startswith("needs ") else f"`{call.command_for('job status', job.id)}` says why"
     return (
         f"The run cannot fit the cluster: {reason}. "
         f"The run stays queued until suitable nodes join; `{call.command_for('stop', job.id)}` stops it"
@@ -221,7 +218,7 @@ def describe(allocs: Sequence[Mapping[str, Any]]) -> str:
 def _resources(task: Mapping[str, Any]) -> str:
     cpus = len(task["Cpu"]["ReservedCores"] or ()) or ceil(task["Cpu"]["CpuShares"] / MHZ_PER_CPU)
     parts = [*map(_device, task["Devices"] or ()), _counted(cpus, "CPU")]
-    return f"{', '.join(parts)} and {run_fit.size(task['Memory']['MemoryMB'])} of memory"
+    return f"{', '.join(parts)} and {describe_mib(task['Memory']['MemoryMB'])} of memory"
 
 
 def _device(device: Mapping[str, Any]) -> str:
@@ -229,9 +226,9 @@ def _device(device: Mapping[str, Any]) -> str:
         return "RDMA"
     model = device["Name"] if device["Vendor"] == "nvidia" else f"{device['Vendor']} {device['Name']}"
     if share := device.get("MemoryMB"):
-        return f"{run_fit.size(share)} of a GPU ({model})"
+        return f"{describe_mib(share)} of a GPU ({model})"
     return f"{_counted(len(device['DeviceIDs']), device['Type'].upper())} ({model})"
 
 
 def _counted(count: int, noun: str) -> str:
-    return f"{count} {run_fit.plural(count, noun)}"
+    return f"{count} {plural(count, noun)}"

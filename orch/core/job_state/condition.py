@@ -7,6 +7,7 @@ from operator import attrgetter
 from typing import Final, NamedTuple
 
 from orch.core.job_state import allocs
+from orch.core.job_state.holders import Holders, Holding
 from orch.core.job_state.releases import release_state
 from orch.core.job_state.tally import Tally, is_sleeping
 from orch.core.state.snapshot import Snapshot
@@ -19,7 +20,8 @@ from orch.model.runs import stalls
 from orch.model.runs.kinds import has_calls
 from orch.model.scheduling import deployment as deployments
 from orch.model.scheduling.deployment import Deployment
-from orch.model.scheduling.waiting import INFEASIBLE, Waiting
+from orch.model.scheduling.evaluation import Evaluation
+from orch.model.scheduling.waiting import INFEASIBLE, RESOURCES, Waiting
 from orch.model.spec.files.durations import format_duration
 from orch.task.pasting import job_command
 
@@ -119,10 +121,27 @@ def _needs_promotion(deployment: Deployment) -> bool:
     return deployment.status == deployments.RUNNING and are_healthy and is_manual
 
 
+def _blocked_evaluation(view: Snapshot, job: Job) -> Evaluation | None:
+    """Like the queue, this takes the newest."""
+    return max(view.blocked_evals_by_job(job.namespace, job.id), key=attrgetter("modify_index"), default=None)
+
+
 def waiting_of(view: Snapshot, job: Job) -> Waiting:
-    """Why the job is in the queue. Like the queue, this reads the newest blocked evaluation."""
-    newest = max(view.blocked_evals_by_job(job.namespace, job.id), key=attrgetter("modify_index"), default=None)
-    return (newest.waiting if newest else None) or Waiting()
+    """Why the job is in the queue."""
+    blocked = _blocked_evaluation(view, job)
+    return (blocked.waiting if blocked else None) or Waiting()
+
+
+def holding_of(view: Snapshot, job: Job, holders: Holders | None = None) -> Holding:
+    """Who holds what the job needs; empty unless the job waits for resources."""
+    blocked = _blocked_evaluation(view, job)
+    if blocked is None or blocked.waiting is None or blocked.waiting.reason != RESOURCES:
+        return Holding()
+    return (holders or Holders(view)).of(job, blocked)
+
+
+def _why_unplaced(view: Snapshot, job: Job, holders: Holders | None) -> str:
+    return "; ".join(filter(None, (waiting_of(view, job).message, holding_of(view, job, holders).text)))
 
 
 def hold_reason(view: Snapshot, job: Job) -> str:
@@ -142,8 +161,13 @@ def describe_stall(job: Job, members: Sequence[Allocation]) -> str:
     return f"{quiet}; `{stacks}` shows what the processes are doing"
 
 
-def cause_of(view: Snapshot, found: Condition, now: int, *, with_exception: bool = False) -> str:
-    """Why a job has failed, is broken or waits; empty for any other job. An exception is for a reader of the logs."""
+def cause_of(
+    view: Snapshot, found: Condition, now: int, *, with_exception: bool = False, holders: Holders | None = None
+) -> str:
+    """Why a job has failed, is broken or waits; empty for any other job. An exception is for a reader of the logs.
+
+    The rows of a list share their `holders`.
+    """
     job, outcome, tally = found.job, found.outcome, found.tally
     if outcome is not None:
         if found.state is not State.FAILED:
@@ -153,7 +177,7 @@ def cause_of(view: Snapshot, found: Condition, now: int, *, with_exception: bool
             return outcome.message
         return allocs.describe_end(culprit, outcome.failures[0].termination, with_exception=with_exception)
     is_queued = found.state in (State.QUEUED, State.CANNOT_FIT)
-    if is_queued and (reason := hold_reason(view, job) or waiting_of(view, job).message):
+    if is_queued and (reason := hold_reason(view, job) or _why_unplaced(view, job, holders)):
         return reason
     if tally.stalled:
         return describe_stall(job, tally.stalled[0])
@@ -164,4 +188,7 @@ def cause_of(view: Snapshot, found: Condition, now: int, *, with_exception: bool
         return f"the release of version {release.version} has failed: {release.replica_cause or release.cause}"
     if found.deployment is not None and found.state is State.DEPLOYMENT_FAILED:
         return found.deployment.status_description
+    if found.missing and found.state is State.DEGRADED:
+        parts = f"{found.missing} allocation(s) cannot be placed", _why_unplaced(view, job, holders)
+        return ": ".join(filter(None, parts))
     return ""

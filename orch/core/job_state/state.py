@@ -8,9 +8,11 @@ from collections.abc import Mapping
 from msgspec.structs import replace
 
 from orch.core.job_state.allocs import failing_task, last_error
-from orch.core.job_state.condition import cause_of, condition_of
+from orch.core.job_state.condition import cause_of, condition_of, holding_of
 from orch.core.job_state.goals import Goals, GoalState, culprit_of
+from orch.core.job_state.holders import Holder, Holders
 from orch.core.job_state.releases import ReleaseState, release_state
+from orch.core.job_state.requeues import Requeue, last_requeue
 from orch.core.job_state.submissions import Submission, is_reverted, submitted_version, why_replaced, work_of
 from orch.core.job_state.tally import Tally, tally_of
 from orch.core.state.rows.steps import finish
@@ -37,7 +39,8 @@ class JobState(Record):
 
     `reason` and `exit_code` are null until the job has an outcome. `is_finished`: nothing runs any more, and nothing
     will be placed. `goals` has `running`, `healthy` and `complete`. `slots` counts the allocations that stand for the
-    job's instances, by status. `release` is null unless the job is an endpoint.
+    job's instances, by status. `release` is null unless the job is an endpoint. `holders` are the largest of the jobs
+    that hold what a waiting job needs. `command` needs `read-fs`, and `published` are versions of named data.
     """
 
     id: str
@@ -54,6 +57,8 @@ class JobState(Record):
     description: str = ""
     unplaced_eval_id: str = ""
     exhausted_quota: tuple[str, ...] = ()
+    holders: tuple[Holder, ...] = ()
+    requeue: Requeue | None = None
     slots: Mapping[str, int] = {}
     fault: Fault | None = None
     goals: Mapping[str, GoalState] = {}
@@ -61,6 +66,11 @@ class JobState(Record):
     submitted_version: int | None = None
     submitted_work: str = ""
     """Both describe the submission that the request has named."""
+    command: str = ""
+    commit: str = ""
+    inputs: tuple[str, ...] = ()
+    published: tuple[str, ...] = ()
+    """The route adds these four, because the final record of a collected job has no run data."""
 
 
 def job_state(
@@ -81,13 +91,15 @@ def job_state(
     outcome = condition.outcome
     attempts = [alloc for alloc in goals.allocs if alloc.job_version == job.version]
     submitted = submitted_version(view, job, submission) if submission else None
-    culprit = culprit_of(goals.slots, attempts)
+    blamed = view.alloc(outcome.failures[0].id) if outcome and outcome.failures else None  # the cause is its end
+    culprit = blamed or culprit_of(goals.slots, attempts)
+    holders = Holders(view)
     found = JobState(
         id=job.id,
         namespace=job.namespace,
         version=job.version,
         state=condition.state,
-        cause=cause_of(view, condition, now, with_exception=with_exception),
+        cause=cause_of(view, condition, now, with_exception=with_exception, holders=holders),
         reason=outcome.reason if outcome else None,
         exit_code=condition.exit_code,
         has_started=any(state.started_at for alloc in goals.allocs for state in alloc.task_states.values()),
@@ -96,6 +108,8 @@ def job_state(
         description=job.status_description,
         unplaced_eval_id=goals.unplaced.id if goals.unplaced else "",
         exhausted_quota=_exhausted_quota(goals.unplaced),
+        holders=() if outcome else holding_of(view, job, holders).holders,
+        requeue=last_requeue(attempts),
         slots=Counter(map(_status_of, goals.slots)),
         fault=None if condition.state is State.SUCCEEDED else _fault_of(culprit, with_exception),
         goals={goal.value: goals.state_of(goal) for goal in Goal},

@@ -193,6 +193,20 @@ class Forecast(TypedDict, total=False):
     Jobs: list[ForecastEntry] | None
 
 
+class Holder(TypedDict, total=False):
+    """A job that holds a resource for which another job waits."""
+
+    ID: str
+    Namespace: str
+
+
+class Requeue(TypedDict, total=False):
+    """A job's last requeue. The first has the `number` 1, and the members of a gang share a number."""
+
+    Number: int
+    Cause: str
+
+
 class Fault(TypedDict, total=False):
     """The allocation at fault, with the task whose log explains the fault, and that task's last error."""
 
@@ -239,12 +253,18 @@ class JobState(TypedDict, total=False):
     Description: str
     UnplacedEvalID: str
     ExhaustedQuota: list[str] | None
+    Holders: list[Holder] | None
+    Requeue: Requeue | None
     Slots: dict[str, int] | None
     Fault: Fault | None
     Goals: dict[str, GoalState] | None
     Release: ReleaseState | None
     SubmittedVersion: int | None
     SubmittedWork: str
+    Command: str
+    Commit: str
+    Inputs: list[str] | None
+    Published: list[str] | None
 
 
 class OutputFile(TypedDict, total=False):

@@ -23,3 +23,13 @@ def parse_bytes(text: str) -> int:
     whole, _, decimals = found[1].partition(".")
     scale: int = 10 ** len(decimals)  # exact, unlike a float
     return -(-int(whole + decimals) * unit // scale)
+
+
+def describe_mib(mib: int) -> str:
+    """For example `300 MiB` or `1.5 GiB`."""
+    return f"{round(mib / 1024, 1):g} GiB" if mib >= 1024 else f"{mib} MiB"
+
+
+def plural(count: int, noun: str) -> str:
+    """The noun that follows this count."""
+    return noun if count == 1 else f"{noun}s"

@@ -7,7 +7,6 @@ from pathlib import Path
 from types import SimpleNamespace
 
 from orch.cli.commands import script_run, shell
-from orch.model.allocs import exit_rules
 from orch.sdk.jobs.handle import JobHandle
 from tests.cli.commands.members import SMALL, fields, rows
 from tests.support.cases import cases
@@ -173,21 +172,9 @@ def test_an_interrupt_says_how_to_resume_in_the_runs_region_and_to_find_later_fi
     monkeypatch.setattr("orch.cli.runs.run_streams.start_with_streams", start_in_a_region)
     monkeypatch.setattr(script_run, "announce", interrupt)
     monkeypatch.setattr("orch.sdk.launch.settings.resuming.start_of", lambda *_: SimpleNamespace(checkpoint=True))
-    monkeypatch.setattr(JobHandle, "_allocations", lambda _: [{"ClientStatus": "running"}])
+    monkeypatch.setattr(JobHandle, "_state", lambda _: ({"HasStarted": True, "IsFinished": False}, 1))
     shown = member("run true", code=130).err
     assert "put `-region global -resume a-" in shown and "Once the run has stopped" in shown
-
-
-@cases(
-    "events, cause",
-    an_exit_code=([], "exited with a code"),
-    the_time_limit=([exit_rules.OUT_OF_TIME], "reached its time limit"),
-    a_failed_disk=([exit_rules.HOST_FAULT], "the disk of the run's host has failed"),
-    a_reboot=([exit_rules.REBOOTED], "has rebooted"),
-)
-def test_a_requeue_names(events, cause):
-    states = {"a": {"Events": None}, "main": {"Events": [{"Type": kind} for kind in ("Started", *events)]}}
-    assert cause in script_run._requeue_cause({"TaskStates": states})
 
 
 @cases(

@@ -11,7 +11,7 @@ from orch.cli.display.terminal import Output
 from orch.cli.flags import parse
 from orch.cli.runs import run_placement
 from orch.cli.runs.run_placement import announce, describe, warn_if_unfit
-from orch.model.errors import Forbidden, NotFound, Timeout
+from orch.model.errors import NotFound, Timeout
 from tests.support.cases import cases
 from tests.support.cli import use_terminal
 
@@ -40,16 +40,13 @@ def result(value):
 
 
 def job_with(*states, home=None):
-    """Each poll gets the next of the `states`. The token may not read the nodes."""
+    """Each poll gets the next of the `states`."""
     states = list(states)
-    routes = {"/v1/nodes": Forbidden("Permission denied")}
     return SimpleNamespace(
         id="j",
         namespace="",
         home=home,
-        client=SimpleNamespace(request=lambda _, path, *__: (result(routes[path]), None)),
         _state=lambda *_: (result(states.pop(0)), 1),
-        _get=dict,
         _allocations=list,
     )
 

@@ -1,8 +1,7 @@
-"""The values of a run's flags, and the explanations of a run that cannot fit or has failed."""
+"""The values of a run's flags, and the explanations of a run that has failed."""
 
 import pytest
 
-from orch.cli.runs.run_fit import shortage
 from orch.cli.runs.run_hints import hint_for
 from orch.model.errors import BadRequest
 from orch.sdk.launch.pins.packages import packages_of
@@ -16,43 +15,6 @@ from tests.support.projects import write
 def test_durations_take_days_in_python():
     assert [timeout_seconds(text) / 3600 for text in ("2d", "1d12h", "0.5d", "3h")] == [48, 36, 12, 3]
     assert RunOptions({"time_limit": "2d"}).settings["time_limit"] == "48h"
-
-
-def node(gpus=8, cores=4, memory=8192):
-    devices = [{"Vendor": "nvidia", "Type": "gpu", "Name": "H100", "Instances": [{"Healthy": True}] * gpus}]
-    cpu = {"CpuShares": 8000, "ReservableCpuCores": list(range(cores))}
-    return {
-        **{"Status": "ready", "SchedulingEligibility": "eligible", "NodePool": "default"},
-        "NodeResources": {"Cpu": cpu, "Memory": {"MemoryMB": memory}, "Disk": {"DiskMB": 999}, "Devices": devices},
-        "ReservedResources": {"Cpu": {"CpuShares": 0}, "Memory": {"MemoryMB": 1024}, "Disk": {"DiskMB": 0}},
-    }
-
-
-def job(gpus=0, model="", count=1, pool="default", **resources):
-    resources = {"CPU": 500, "MemoryMB": 1024, "Devices": [{"Name": "gpu", "Count": gpus}] * bool(gpus), **resources}
-    tasks = [{"Resources": resources, "Orch": {"GPUModel": model}}]
-    group = {"Count": count, "EphemeralDisk": {"SizeMB": 300}, "Tasks": tasks}
-    return {"NodePool": pool, "Orch": {"Gang": count > 1}, "TaskGroups": [group]}
-
-
-@pytest.mark.parametrize(
-    ("wanted", "text"),
-    [
-        (job(gpus=64), "needs 64 GPUs; the largest node has 8"),
-        (job(gpus=1, model="A100"), "needs 1 A100 GPU; the nodes have only H100"),
-        (job(Cores=99), "needs 99 CPUs; the largest node has 16"),
-        (job(MemoryMB=8192), "needs 8 GiB of memory; the largest node has 7 GiB"),
-        (job(count=3), "needs 3 nodes; the cluster has 2"),
-        (job(pool="other"), 'needs a node; none is ready in node pool "other"'),
-        (
-            job(gpus=8, Cores=8),
-            "needs 8 GPUs, 8 CPUs, 1 GiB of memory, 300 MiB of disk on one node; no node has all of these",
-        ),
-        (job(gpus=8), ""),
-    ],
-)
-def test_a_shortage_has_numbers(wanted, text):
-    assert shortage(wanted, [node(), node(gpus=2, cores=16), {**node(gpus=64), "Status": "down"}]) == text
 
 
 @pytest.mark.parametrize(

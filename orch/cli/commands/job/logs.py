@@ -13,12 +13,13 @@ from typing import Final
 from orch.cli.command import Call, command, option, switch
 from orch.cli.commands.alloc.logs import tail_of, warn_of_gap
 from orch.cli.commands.job.items import print_log
-from orch.cli.display import outcome
 from orch.cli.display.render import nanoseconds
 from orch.cli.failure import Failure, has_responded
 from orch.cli.lookup import find_job
+from orch.cli.runs.run_end import report_end
 from orch.model import responses
 from orch.model.errors import NotFound, OrchError
+from orch.model.jobs.state import Goal, Reach, State
 from orch.sdk.client import api
 from orch.sdk.client.base import BUSY_SECONDS
 from orch.sdk.client.logs import (
@@ -30,7 +31,7 @@ from orch.sdk.client.logs import (
     log_chunks,
     previous_attempts,
 )
-from orch.sdk.client.request import Request
+from orch.sdk.jobs.job_text import goal_of
 
 COLOURS: Final = ("36", "32", "33", "35", "34", "96", "92", "93", "95", "94")
 KINDS: Final = ("stdout", "stderr")
@@ -38,7 +39,6 @@ TERMINAL: Final = ("complete", "failed", "lost")
 POLL: Final = "2s"
 DISCOVERY_SECONDS: Final = 1.0
 """The interval at which a follower looks for new tasks."""
-BATCH: Final = ("batch", "sysbatch")
 PARALLEL_READS: Final = 16
 """Limit on concurrent reads of logs that are not followed."""
 REDRAW: Final = re.compile(rb"\r(?!\n)")
@@ -117,20 +117,22 @@ def until_end(call: Call, job_id: str, *, with_logs: bool) -> int:
             streams.run(follows=True)
             if streams.problem and not call.read(api.get_job(job_id))["StatusDescription"]:
                 call.warn(streams.problem)
-        watched = api.get_job(job_id) if job["Type"] in BATCH else api.get_job_allocations(job_id)
-        ended = _await_outcome(call, job_id, watched)
-    outcome.report(call, job_id, ended)
-    return 0
+        state = _await_end(call, job_id)
+        code = call.read(api.get_outcome_job(job_id))["ExitCode"]
+    if code:
+        report_end(call, state)
+    return code
 
 
-def _await_outcome(call: Call, job_id: str, watched: Request[object]) -> responses.Outcome:
+def _await_end(call: Call, job_id: str) -> responses.JobState:
     """A busy server or an election says nothing about the job, so the wait continues, with one warning."""
     index, has_warned = 0, False
     while True:
         try:
-            if _has_finished(call, job_id):
-                return call.send(api.get_outcome_job(job_id))
-            index = watched.exchange(call.client, index=index, wait=POLL)[1].index
+            state, meta = api.get_state_job(job_id).exchange(call.client, index=index, wait=POLL)
+            if _has_ended(state):
+                return state
+            index = meta.index
         except OrchError as error:
             if not (error.is_temporary and has_responded(error)):
                 raise
@@ -145,13 +147,10 @@ def _is_endpoint(job: responses.Job) -> bool:
     return options is not None and options.get("Endpoint") is not None
 
 
-def _has_finished(call: Call, job_id: str) -> bool:
-    """A batch job or an endpoint has finished when it is dead; other jobs when no allocation is left."""
-    job = call.send(api.get_job(job_id))
-    if job["Status"] == "dead" or job["Type"] in BATCH or _is_endpoint(job):
-        return job["Status"] == "dead"
-    allocs = call.send(api.get_job_allocations(job_id))
-    return bool(allocs) and all(one["ClientStatus"] in TERMINAL for one in allocs)
+def _has_ended(state: responses.JobState) -> bool:
+    """A system job never finishes, but can fail for good. A failed endpoint keeps trying."""
+    is_hopeless = state["State"] == State.FAILED and goal_of(state, Goal.RUNNING)["Reach"] == Reach.IMPOSSIBLE
+    return state["IsFinished"] or (is_hopeless and state["Reason"] is None and state["Release"] is None)
 
 
 def _attempts(allocs: Sequence[responses.AllocationListStub]) -> list[tuple[responses.AllocationListStub, str]]:
@@ -258,7 +257,7 @@ class _Streams:
     def _discover(self, follows: bool) -> tuple[Iterator[Key], bool]:
         """The new streams, and whether more tasks may start."""
         with self._call.trying("Error: cannot list the job allocations"):
-            is_over = not follows or _has_finished(self._call, self._job_id)
+            is_over = not follows or _has_ended(self._call.send(api.get_state_job(self._job_id)))
             found = self._call.read(api.get_job_allocations(self._job_id))
         by_id = {one["ID"]: one for one in (*self._ended_replicas, *found)}
         found = [one for one in by_id.values() if one["JobVersion"] >= self._version]

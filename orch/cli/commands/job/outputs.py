@@ -11,6 +11,7 @@ from orch.cli.command import JSON, Call, command, option, switch
 from orch.cli.failure import Failure
 from orch.cli.lookup import find_job
 from orch.model.errors import OrchError
+from orch.model.jobs.state import State
 from orch.model.runs.run_json import run_of
 from orch.sdk.client import api
 
@@ -91,11 +92,8 @@ def _is_queued(call: Call, job_id: str) -> bool:
     """Whether the job waits for its first start."""
     namespace = call.client.namespace or None
     with suppress(OrchError):  # only the advice depends on the responses
-        status = api.get_job(job_id, namespace=namespace).send(call.client)["Status"]
-        states = {one["ClientStatus"] for one in api.get_job_allocations(job_id, namespace=namespace).send(call.client)}
-        if not states:
-            return status == "pending"
-        return status != "dead" and states == {"pending"}
+        state = api.get_state_job(job_id, namespace=namespace).send(call.client)
+        return not state["HasStarted"] and state["State"] in (State.QUEUED, State.CANNOT_FIT, State.STARTING)
     return False
 
 

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from orch.core.scheduling.attempt import Attempt
 from orch.core.scheduling.explanation.holders import HELD_BY_RAY
+from orch.core.scheduling.explanation.shortage import node_sizes, shortage
 from orch.core.scheduling.gpu_choice import gang_cards
 from orch.core.scheduling.views.view import ClusterView
 from orch.core.scheduling.waiting.headroom import headroom_of
@@ -55,7 +56,8 @@ def _reason(attempt: Attempt, bundle: EvalBundle, job: Job, view: ClusterView, n
         exhausted = (name for metric in attempt.failed.values() for name in metric.dimension_exhausted)
         if any(name.endswith(HELD_BY_RAY) for name in exhausted):  # Ray's share is missing from a node's capacity
             return Waiting(reason=RESOURCES, message=BEHIND_RAY)
-        return Waiting(reason=INFEASIBLE, message=NO_NODE)
+        groups = (group for group in job.task_groups if group.name in attempt.failed)
+        return Waiting(reason=INFEASIBLE, message=shortage(job, groups, node_sizes(view, job)) or NO_NODE)
     if attempt.new_ids or not bundle.terms.may_reserve:  # a job that made progress gives the next job a turn
         return NO_CAPACITY
     reservation = next(filter(None, (reserve(bundle, job, view, needs, now) for needs in possible)), None)

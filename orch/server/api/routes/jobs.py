@@ -43,9 +43,11 @@ from orch.server.api.http.routes import PAGED, Found, read
 from orch.server.api.routes.multiregion import with_overflows
 from orch.server.api.runs.causes import call_log_fields, may_see_exceptions
 from orch.server.api.runs.item_counts import item_fields
+from orch.server.api.runs.lineage import lineage_fields
 from orch.server.api.summaries.health import Health, degraded, health_of, stored_files
 from orch.server.api.summaries.job_index import job_indexes, open_jobs
 from orch.server.api.summaries.jobs import cached_tally
+from orch.server.server import Server
 
 NO_JOB: Final = "job not found"
 
@@ -175,8 +177,12 @@ def state_of_job(state: Snapshot, query: Query) -> Found:
         records.append((job, record.state))
         return full(record)
 
+    async def more_fields(server: Server) -> dict[str, object]:
+        job, shown = records[-1]
+        return await call_log_fields(server, query, job, shown) | await lineage_fields(server, query, job)
+
     found = about_job(state, query, lambda job: (lambda: body(job), _last_change(job, state)))
-    return replace(found, more_fields=lambda server: call_log_fields(server, query, *records[-1]))
+    return replace(found, more_fields=more_fields)
 
 
 @read("/v1/outcome/job/{job_id:.*}", needs=READ_JOB, gives=Outcome)

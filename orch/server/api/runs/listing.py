@@ -7,12 +7,14 @@ import time
 from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
 from msgspec.structs import replace
 
 from orch.core.acl.visible import VisibleState
 from orch.core.job_state import condition
+from orch.core.job_state.holders import Holders
 from orch.core.state.rows.steps import finish, in_steps
 from orch.core.state.snapshot import Snapshot
 from orch.model.errors import OrchError
@@ -49,7 +51,8 @@ async def list_jobs(server: Server, query: Query) -> JobListing:
     most = MAX_RECORDS if wanted.is_filtered else wanted.finished
     found = await in_time_slices(select(state, wanted, now, most_collected=most))
     listed = (*found.unfinished, *found.finished)
-    rows = await in_time_slices(in_steps(listed, lambda one: _row(state, query, one.job, one.status, now, state)))
+    row_of = partial(_row, state, query, now=now, present=state, holders=Holders(state))
+    rows = await in_time_slices(in_steps(listed, lambda one: row_of(one.job, one.status)))
     runs: list[Run | None] = [Run(one.job, server.state) for one in listed]
     counts = Counter[str](found.counts)
     room = None if wanted.finished is None else wanted.finished - len(found.finished)
@@ -67,7 +70,9 @@ async def list_jobs(server: Server, query: Query) -> JobListing:
     return JobListing(jobs=tuple(rows), counts=counts, collected_count=collected_count)
 
 
-def _row(state: Snapshot, query: Query, job: Job, status: str, now: int, present: Snapshot) -> ListedJob:
+def _row(
+    state: Snapshot, query: Query, job: Job, status: str, now: int, present: Snapshot, holders: Holders | None = None
+) -> ListedJob:
     """`state` has the job, and so is a past state for a collected job. The job's versions of data are `present`."""
     label = label_of(state, query, job)
     start, end = run_span(state, job)
@@ -75,7 +80,9 @@ def _row(state: Snapshot, query: Query, job: Job, status: str, now: int, present
     found = finish(job_condition(state, job, now)) if job.task_groups else None
     options = [task.orch for group in job.task_groups for task in group.tasks if task.orch is not None]
     outputs = job.run.array.outputs if job.run and job.run.array else [path for one in options for path in one.outputs]
-    with_exception = may_see_exceptions(query, job)
+    cause = job.status_description
+    if found is not None:
+        cause = condition.cause_of(state, found, now, with_exception=may_see_exceptions(query, job), holders=holders)
     return ListedJob(
         id=job.id,
         namespace=job.namespace,
@@ -91,7 +98,7 @@ def _row(state: Snapshot, query: Query, job: Job, status: str, now: int, present
         gpus=gpu_count(job),
         command=label.command,
         commit=label.commit,
-        cause=condition.cause_of(state, found, now, with_exception=with_exception) if found else job.status_description,
+        cause=cause,
         item_count=label.item_count,
         reason=found.outcome.reason if found and found.outcome else None,
         exit_code=found.exit_code if found else None,
@@ -115,6 +122,7 @@ async def _collected(
         state = OF_OUTCOME.get(history.outcome, State.UNKNOWN)
         run = await _collected_run(server, history) if at < MAX_RECORDS else None
         if run is not None and run.record is not None and wanted.accepts(run.job):
+            state = finish(job_condition(run.state(), run.job, now)).state if run.job.task_groups else state
             command = run.record.command if may_read_command(wanted.query, run.job) else ""
             found.append(
                 (replace(_row(run.state(), wanted.query, run.job, state, now, server.state()), command=command), run)
