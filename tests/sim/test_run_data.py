@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import pytest
 
+from orch.sim.checkers import Violation
 from orch.sim.hunt import hunt
 from orch.sim.planted import Mutant
 from orch.sim.run_data.options import RunDataOptions
@@ -80,6 +81,20 @@ def test_each_call_of_a_kept_worker_has_exactly_one_outcome() -> None:
     events = Counter(simulate_run_data(CALLS, None))
     assert all(events[name] for name in ("call finished", "call rejected", "kept worker lost", "idle worker dismissed"))
     assert events == Counter(simulate_run_data(CALLS, None))
+
+
+HISTORY = replace(short_run("crash_leader", "transfer", "full_disk"), has_history=True, gangs=0)
+
+
+def test_history_keeps_each_result_until_its_date() -> None:
+    events = Counter(simulate_run_data(HISTORY, None))
+    assert all(events[name] for name in ("short log read", "long log read", "kept past its date", "result evicted"))
+
+
+def test_a_limit_that_ignores_dates_loses_a_result() -> None:
+    (mutant,) = (mutant for mutant in RUNDATA.mutants if "before its date" in mutant.name)
+    with mutant.planted(), pytest.raises(Violation, match="before its date"):
+        simulate_run_data(HISTORY, None)
 
 
 @pytest.mark.extended

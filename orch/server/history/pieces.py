@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-import time
 import zlib
 from collections.abc import AsyncIterator, Callable, Mapping
 from typing import Final, final
@@ -28,6 +27,7 @@ from orch.model.options.server import (
     HISTORY_RETENTION,
 )
 from orch.model.run_data.owners import HISTORY_OWNER, key_of
+from orch.model.values import SECOND
 from orch.server.history.archive_owner import ArchiveOwner
 from orch.server.history.backend import Backend
 
@@ -80,7 +80,7 @@ class Pieces:
     async def encode(self, content: object) -> tuple[HistoryPiece, bytes]:
         """A new piece, and the blob to store under its name."""
         data = await asyncio.to_thread(lambda: zlib.compress(pack(content), 1))
-        name = piece_name(time.time(), self.backend.ids())
+        name = piece_name(self.backend.clock.now() / SECOND, self.backend.ids())
         return HistoryPiece(name=name, size=len(data), awaits_archive=self.archive is not None), data
 
     async def stored(self, row: JobHistory, piece: HistoryPiece) -> bytes | None:

@@ -5,7 +5,8 @@
 - `ranks.py`     stands in for nodes: follows the leader's cuts, and stores generations
 - `names.py`     users who put, publish, read and delete named data, and what they were promised
 - `calls.py`     callers and kept workers, whose call logs the leader stores, and what they were promised
-- `allocs.py`    the allocations that `jobs.py`, `names.py` and `calls.py` place
+- `history.py`   runs that end, whose results the history keeper stores and evicts, and what their users were promised
+- `allocs.py`    the allocations that these workloads place
 - `client.py`    uploads, and downloads that check what they get
 - `peers.py`     nodes that restore from each other, some of them wrong, hung or gone
 - `faults.py`    faults, membership changes and snapshot restores

@@ -42,17 +42,17 @@ class Client:
         contents = [b"weights %d" % self.rng.randrange(CONTENTS) for _ in range(2)]
         return {chunks.digest_of(content): content for content in contents}
 
-    async def send(self, contents: Mapping[bytes, bytes]) -> None:
+    async def send(self, contents: Mapping[bytes, bytes], scope: protocol.Scope = SCOPE) -> None:
         """Reserve chunks, and send those that the store lacks."""
         sizes = tuple((digest, len(content)) for digest, content in contents.items())
-        reserved = await self.ask(protocol.RESERVE, protocol.Reserve(scope=SCOPE, chunks=sizes))
+        reserved = await self.ask(protocol.RESERVE, protocol.Reserve(scope=scope, chunks=sizes))
         objects = dict(reserved.objects) if self.rng.random() < 0.5 else {}
         for digest in reserved.missing:
             data = chunks.encode(contents[digest])
             if digest in objects:
                 self._bucket.put(objects[digest], data)
             else:
-                await self.ask(protocol.PUT, Transfer(scope=SCOPE, digest=digest, stored=data))
+                await self.ask(protocol.PUT, Transfer(scope=scope, digest=digest, stored=data))
 
     async def read(self, job_id: str) -> None:
         """Download a job's newest generation. Also raises Violation."""

@@ -33,6 +33,7 @@ from orch.sim.run_data.allocs import running_alloc
 from orch.sim.run_data.calls import KEPT_PREFIX
 from orch.sim.run_data.checkers import NAMESPACE
 from orch.sim.run_data.client import Client
+from orch.sim.run_data.history import RUN_PREFIX
 from orch.sim.run_data.names import JOB_PREFIX
 from orch.sim.run_data.ranks import Attempt
 from orch.sim.run_data.releases import SERVICE_ID
@@ -101,7 +102,8 @@ class Jobs:
         self._attempts = [attempt for attempt in self._attempts if not attempt.is_abandoned and not attempt.has_ended]
 
     def _gangs(self) -> list[Job]:
-        return [job for job in self._state().jobs() if not job.id.startswith((JOB_PREFIX, KEPT_PREFIX, SERVICE_ID))]
+        others = JOB_PREFIX, KEPT_PREFIX, RUN_PREFIX, SERVICE_ID
+        return [job for job in self._state().jobs() if not job.id.startswith(others)]
 
     def _is_wanted(self, attempt: Attempt) -> bool:
         return not attempt.is_stopping and not attempt.is_lost

@@ -18,11 +18,15 @@ from orch.core.state.apply import segments as apply_segments
 from orch.core.state.run_data import named_data, stored
 from orch.core.state.snapshots import restoring
 from orch.core.state.snapshots.undone_exits import UndoneExits
+from orch.core.state.workloads import job_history
+from orch.core.watchers import history
 from orch.core.watchers.calls import CallQueue
 from orch.core.watchers.kept_calls import KeptCalls
 from orch.model.encoding.codec import pack
 from orch.model.run_data.stored import Chunk
 from orch.model.runs.calls import LogEntry
+from orch.server.history import keeper
+from orch.server.history.long_logs import Stored
 from orch.server.run_data import copies
 from orch.server.run_data.call_arguments import CallArguments
 from orch.server.run_data.durability import Durability
@@ -40,6 +44,10 @@ async def _skip(*_: object) -> None:
 
 async def _count_none(*_: object) -> int:
     return 0
+
+
+async def _claim_whole(*_: object, **__: object) -> Stored:
+    return Stored.WHOLE
 
 
 def _with_first(**fields: Any) -> Callable[[Any], Any]:
@@ -119,4 +127,8 @@ RUN_DATA_MUTANTS: Final = (
     Mutant("the arguments of finished calls stay", CallArguments, "free", always(None)),
     Mutant("the arguments of open calls are deleted", KeptCalls, "finished", instead(lambda kept, _: kept.submissions)),
     Mutant("a call log's entries are stored whole", call_blobs, "split", instead(_whole)),
+    Mutant("a limit evicts a run before its date", history, "date_of", always(0)),
+    Mutant("a run is collected before history has its logs", job_history, "awaits_logs", always(False)),
+    Mutant("the start of a long log is not stored", keeper, "store_long_log", instead(_claim_whole)),
+    Mutant("history evicts nothing", keeper.HistoryKeeper, "trim", instead(_skip)),
 )

@@ -29,6 +29,10 @@ FAULTS: Final = (
 )
 DELETION_DELAY: Final = 20
 """`run_data.deletion_delay`, in seconds."""
+RETENTION: Final = 25
+"""`history.output_retention`, in seconds."""
+CLOCK_SKEW: Final = 5
+"""How many seconds a server's clock may be ahead or behind."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -48,6 +52,8 @@ class RunDataOptions:
     has_names: bool = False
     has_releases: bool = False
     has_calls: bool = False
+    has_history: bool = False
+    """Excludes gangs, whose workload stands in for the history keeper."""
     peers: int = 0
     """Nodes that restore generations from each other."""
     fold_rows: int = 256
@@ -58,7 +64,7 @@ class RunDataOptions:
 def draw_run_data_options(seed: int) -> RunDataOptions:
     """Each run has its own mix of faults."""
     rng = Random(f"run data/{seed}")
-    return RunDataOptions(
+    options = RunDataOptions(
         seed=seed,
         servers=rng.choice((1, 3, 3, 3)),
         has_shared_directory=rng.random() < 0.3,
@@ -75,12 +81,13 @@ def draw_run_data_options(seed: int) -> RunDataOptions:
         peers=rng.choice((0, 3, 6)),
         fold_rows=rng.choice((2, 4, 256)),
     )
+    return replace(options, has_history=True, gangs=0, peers=0) if seed % 16 == 8 else options
 
 
 def simpler_run_data_options(options: RunDataOptions) -> Iterator[RunDataOptions]:
     """The same run with one gang, no peers, a milder network or less time."""
     variants = (
-        replace(options, gangs=1),
+        replace(options, gangs=min(options.gangs, 1)),
         replace(options, peers=0),
         replace(options, loss=0.0),
         replace(options, duration=max(options.duration / 2, 10.0)),

@@ -24,6 +24,7 @@ from orch.sim.run_data.calls import Calls, virtual_idle_times
 from orch.sim.run_data.checkers import Checkers
 from orch.sim.run_data.client import Client
 from orch.sim.run_data.faults import Nemesis
+from orch.sim.run_data.history import History, virtual_rounds
 from orch.sim.run_data.jobs import Jobs
 from orch.sim.run_data.names import Names
 from orch.sim.run_data.options import DELETION_DELAY, RunDataOptions
@@ -48,6 +49,7 @@ def simulate_run_data(options: RunDataOptions, story: Story | None) -> dict[str,
         stack.enter_context(servers.bad_io.installed())
         stack.enter_context(servers.members.installed())
         stack.enter_context(virtual_idle_times(servers.loop))
+        stack.enter_context(virtual_rounds(servers.loop))
         small = {"MIN_ROWS": options.fold_rows, "MIN_RECORD_ROWS": 1, "MAX_UNUSED_ROWS": options.fold_rows}
         stack.enter_context(patch.dict(vars(folds), small))
         stack.enter_context(patch.object(index_repair, "DOUBT_SECONDS", 40.0))
@@ -70,6 +72,7 @@ class _Run:
         self._names = Names(client, self._jobs.offer)
         self._releases = Releases(client, self._jobs.offer)
         self._calls = Calls(client, self._jobs.offer)
+        self._history = History(client, self._jobs.offer)
         self._peers = Peers(client)
         servers.on_server = lambda server: server.observe(lambda *_: self._applied(server))
 
@@ -85,18 +88,24 @@ class _Run:
             self._releases.begin()
         if servers.options.has_calls:
             self._calls.begin()
+        if servers.options.has_history:
+            self._history.begin()
         servers.spawn(self._peers.run())
         nemesis = Nemesis(servers, checkers)
         faults = servers.spawn(nemesis.run())
         self._wait("liveness", lambda: [] if faults.done() else ["a restore is still pending"])
         self._jobs.calm()
         self._calls.calm()
+        self._history.calm()
         self._wait("liveness", self._jobs.stalled)
         self._jobs.halt()
         self._names.halt()
         self._releases.halt()
         self._wait("liveness", self._calls.unfinished)
         self._calls.halt()
+        if servers.options.has_history:
+            self._wait("liveness", self._history.unfinished)
+        self._history.halt()
         self._peers.is_calm = True
         self._wait("liveness", self._peers.unfinished)
         damage = servers.spawn(nemesis.damage_at_rest())
@@ -112,6 +121,7 @@ class _Run:
                 self._checkers.applied(server)
                 self._names.check(is_restore=restored != self._checkers.restored)
                 self._releases.check(is_restore=restored != self._checkers.restored)
+                self._history.check(is_restore=restored != self._checkers.restored)
             except Violation as violation:
                 self._servers.errors.append(violation)
             self._calls.follow_state()

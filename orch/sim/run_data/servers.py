@@ -8,11 +8,11 @@ from collections import Counter
 from collections.abc import Callable, Coroutine
 from pathlib import Path
 from random import Random
-from typing import Any, final
+from typing import Any, Final, final
 
 from orch.actors.hosts.disks import DiskLost, prepare
 from orch.actors.server import open_server
-from orch.actors.wiring.duties import maintain_run_data
+from orch.actors.wiring.duties import keep_archive, keep_history, maintain_run_data
 from orch.common.clock import Sources
 from orch.common.protocols.status import ServerFacts
 from orch.common.rpc.transport import NoActor, send
@@ -22,7 +22,15 @@ from orch.config.settings.records import ServerSettings
 from orch.core.raft.membership import members
 from orch.model.errors import Unavailable
 from orch.model.method import Method, Q, R
-from orch.model.options.server import RUN_DATA_DELETION_DELAY, RUN_DATA_URL
+from orch.model.options.server import (
+    GC_INTERVAL,
+    HEARTBEAT_GRACE,
+    HISTORY_MAX_JOBS,
+    HISTORY_RETENTION,
+    JOB_GC,
+    RUN_DATA_DELETION_DELAY,
+    RUN_DATA_URL,
+)
 from orch.model.run_data.stored import Chunk
 from orch.server.consensus.missing_disk import MissingDisk
 from orch.server.server import Server
@@ -30,9 +38,17 @@ from orch.sim.cluster.network import NOBODY, Network
 from orch.sim.cluster.world import SeededIds, VirtualClock, close_tasks
 from orch.sim.loop import Process, VirtualLoop
 from orch.sim.run_data.bad_io import BadIO
-from orch.sim.run_data.options import DELETION_DELAY, RunDataOptions
+from orch.sim.run_data.options import CLOCK_SKEW, DELETION_DELAY, RETENTION, RunDataOptions
 from orch.sim.run_data.segments import Members
 from orch.sim.story import Story
+
+HISTORY_OPTIONS: Final = {
+    HISTORY_RETENTION.name: f"{RETENTION}s",
+    HISTORY_MAX_JOBS.name: "1",
+    JOB_GC.name: "1s",
+    GC_INTERVAL.name: "2s",
+    HEARTBEAT_GRACE.name: "24h",  # the simulated node sends no heartbeats
+}
 
 
 @final
@@ -78,9 +94,9 @@ class Servers:
         """Add a line to the trace."""
         self._story.trace(self.loop.time(), text)
 
-    def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
-        """Start a task that belongs to no server."""
-        task = self.loop.create_task(work, context=NOBODY)
+    def spawn(self, work: Coroutine[Any, Any, None], process: Process | None = None) -> asyncio.Task[None]:
+        """Start a task that ends with this process, or that belongs to no server."""
+        task = self.loop.create_task(work, context=NOBODY if process is None else process.context)
         task.add_done_callback(self._note_error, context=NOBODY)
         return task
 
@@ -159,14 +175,18 @@ class Servers:
         options = {RUN_DATA_DELETION_DELAY.name: f"{DELETION_DELAY}s"}
         if self.options.has_shared_directory:
             options[RUN_DATA_URL.name] = str(self.mount_point)
+        duties = [maintain_run_data]
+        if self.options.has_history:
+            options |= HISTORY_OPTIONS
+            duties += [keep_history, keep_archive]  # which also removes the rows of purged jobs
         settings = ServerSettings(
             id=server_id, data_dir=str(self.directory(server_id)), host=self.hosts[server_id], options=options
         )
         rng = Random(self._rng.random())
-        clock = VirtualClock(self.loop, rng.uniform(-5, 5))
+        clock = VirtualClock(self.loop, rng.uniform(-CLOCK_SKEW, CLOCK_SKEW))
         sources = Sources(clock=clock, ids=SeededIds(rng), rng=rng, give_up=lambda _: self.kill(server_id))
         server = open_server(
-            settings, self.network.seen_from(f"server-{server_id}"), self, sources=sources, duties=[maintain_run_data]
+            settings, self.network.seen_from(f"server-{server_id}"), self, sources=sources, duties=duties
         )
         self.running[server_id] = server
         self.on_server(server)
