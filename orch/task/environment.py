@@ -7,6 +7,8 @@ import os
 import site
 from contextlib import suppress
 
+from .layout import PACKAGES
+
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from pathlib import Path
@@ -62,7 +64,7 @@ def cache(local: Path) -> Path:
     """The namespace's cache on this node, or else a directory of the task."""
     from pathlib import Path
 
-    return Path(os.environ.get("ORCH_PYTHON_CACHE") or local / "packages")
+    return Path(os.environ.get("ORCH_PYTHON_CACHE") or local / PACKAGES)
 
 
 def uv() -> str | None:

@@ -7,6 +7,7 @@ import sys
 
 from . import environment, exception_report, repository
 from .late_variables import LateVariables
+from .layout import OWN
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -144,8 +145,8 @@ def _interpreter(plan: Plan, local: str, *, is_run: bool) -> str:
         python = sys.executable
         environment.prefer(python)
     if not os.path.exists(f"{os.path.dirname(python)}/python"):  # a system has only `python3`
-        os.makedirs(f"{local}/bin", exist_ok=True)
-        if not os.path.islink(f"{local}/bin/python"):
-            os.symlink(python, f"{local}/bin/python")
-        os.environ["PATH"] += f"{os.pathsep}{local}/bin"
+        os.makedirs(f"{local}/{OWN}/bin", exist_ok=True)
+        if not os.path.islink(f"{local}/{OWN}/bin/python"):
+            os.symlink(python, f"{local}/{OWN}/bin/python")
+        os.environ["PATH"] += f"{os.pathsep}{local}/{OWN}/bin"
     return python

@@ -8,14 +8,12 @@ from __future__ import annotations
 import re
 from collections.abc import Container, Iterable
 
-CODE = "local/code"
-HOME = "local/home"
-"""The home that orch makes for a user who has none."""
-OWN_NAMES = (
-    r"\.orch-.*|bin|checkpoint|code|home|item-std(out|err)|items|lib|packages|plan\.json|project-copy|ray-start\.log"
-    r"|repository|slurm|stdin(-\w+)?|surroundings"
-)
-"""What orch itself puts into a run's `local`. Anything else there was written above the upload."""
+from .layout import HOME, LOCAL, OWN, OWN_MODULES
+
+HOME_PLACE = "home"
+PARENT_PLACE = "parent"
+"""In a download: the directory with the files above the upload."""
+_OWN_FILES = rf"\A{LOCAL}/({re.escape(OWN)}|{OWN_MODULES})[^/]*"
 CONVERTED = ".orch-converted-"
 """Starts the name of orch's copy of a script with Windows's line ends."""
 _BY_PRODUCTS = (
@@ -26,19 +24,19 @@ _NEW_BY_PRODUCTS = rf"/(\.cache|uv\.lock|{re.escape(CONVERTED)}[^/]*)|\A{HOME}/(
 """Tools also create these paths, but a change of an uploaded `uv.lock`, as by `uv add`, is the user's work."""
 
 
-def home_name(taken: Container[str]) -> str:
-    """The directory of a download that has the home's files. `taken` are the names in the working directory."""
-    name = "home"
+def free_name(wanted: str, taken: Container[str]) -> str:
+    """A download's directory for files from outside the working directory, whose own names are `taken`."""
+    name = wanted
     while name in taken:
         name += "_"
     return name
 
 
 class LeftOut:
-    """The by-products of tools, the hidden files of the home, and the user's `scratch` paths, with all below them."""
+    """orch's files, tools' by-products, the home's hidden files and the user's `scratch`, with all below them."""
 
     def __init__(self, scratch: Iterable[str] = ()) -> None:
-        always = "|".join([_BY_PRODUCTS, *(rf"\A{re.escape(path)}" for path in scratch)])
+        always = "|".join([_OWN_FILES, _BY_PRODUCTS, *(rf"\A{re.escape(path)}" for path in scratch)])
         self._of_uploads = re.compile(rf"({always})(/|\Z)")
         self._of_new_files = re.compile(rf"({always}|{_NEW_BY_PRODUCTS})(/|\Z)")
 

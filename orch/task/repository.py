@@ -2,7 +2,9 @@
 
 import os
 
-DIRECTORY = "repository"
+from .layout import OWN
+
+DIRECTORY = f"{OWN}/repository"
 """Below `local`."""
 
 

@@ -1,6 +1,7 @@
 """Each kind of run keeps what it writes, on a cluster and without a declared output."""
 
 import os
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -42,7 +43,8 @@ def test_a_run_keeps_all_but_its_scratch(running, tmp_path, command):
 @pytest.mark.parametrize(
     ("given", "message"),
     [
-        ({"scratch": ["/tmp"]}, "outside the run's working directory and home"),
+        ({"scratch": ["/tmp"]}, "outside the run's working directory, its parent and the home"),
+        ({"scratch": ["../../tmp"]}, "is outside"),
         ({"scratch": ["*.tmp"]}, "is a pattern"),
         ({"scratch": [""]}, "is empty"),
         ({"scratch": ["out/tmp"], "outputs": ["out"]}, "out/tmp is in out, which is stored whole"),
@@ -55,8 +57,9 @@ def test_a_scratch_path_without_effect_is_rejected(settings, given, message):
 
 def test_a_retried_call_starts_from_the_upload(settings, tmp_path):
     def append_rows():
-        with Path("rows").open("a") as file:
-            file.write("row\n")
+        for name in ("rows", "../rows"):
+            with Path(name).open("a") as file:
+                file.write("row\n")
         failed = Path(os.environ["NOMAD_ALLOC_DIR"], "failed")
         if not failed.exists():
             failed.touch()
@@ -65,7 +68,61 @@ def test_a_retried_call_starts_from_the_upload(settings, tmp_path):
 
     job = orch.function(append_rows, retries=1, **settings).submit()
     assert job.result(TIMEOUT) == "row\n"
-    assert downloaded(job, tmp_path) == {"rows": b"row\n"}
+    assert downloaded(job, tmp_path) == {"rows": b"row\n", "parent/rows": b"row\n"}
+
+
+OUTSIDE = """
+set -e
+mkdir -p home parent ../results ../tmp ../lib ../items ../packages ../bin
+for name in home/x parent/x ../home/x ../x ../results/model ../tmp/x ../lib/x ../items/x ../packages/x ../bin/x; do
+    printf $name >> $name
+done
+ln -s ../results/model latest
+ln -s "$PWD/home/x" ../results/absolute
+"""
+PLACED = {
+    "home/x": b"home/x",
+    "parent/x": b"parent/x",
+    "home_/x": b"../home/x",
+    **{f"parent_/{name}": f"../{name}".encode() for name in ("x", "results/model", "lib/x", "items/x")},
+    **{f"parent_/{name}": f"../{name}".encode() for name in ("packages/x", "bin/x")},
+    "latest": b"../results/model",
+    "parent_/results/absolute": b"home/x",
+}
+
+
+def contents(directory):
+    """Through links."""
+    return {
+        path.relative_to(directory).as_posix(): path.read_bytes() for path in directory.rglob("*") if path.is_file()
+    }
+
+
+@pytest.mark.parametrize("kind", ["command", "array", "function", "map", "reuse", "kept"])
+def test_files_of_the_home_and_above_the_upload_have_their_places(running, settings, tmp_path, kind):
+    def write_outside(is_writer=True):
+        if is_writer:
+            subprocess.run(["sh", "-c", OUTSIDE], check=True)
+
+    settings["scratch"] = ["../tmp"]
+    if kind in ("command", "array"):
+        job = orch.run_command("sh", "-c", OUTSIDE, **settings, **({"array": "0"} if kind == "array" else {}))
+    elif kind in ("map", "reuse"):
+        job = orch.function(write_outside, reuse=kind == "reuse", **settings).map([True, False], max_parallel=1)
+    else:
+        call = orch.function(write_outside, **settings, **({"keep_warm": "1s"} if kind == "kept" else {})).submit()
+        job = running.cluster.job(call.id)
+    job.wait("complete", TIMEOUT)
+    job.download(tmp_path / "all")
+    assert contents(tmp_path / "all") == PLACED
+    job.download(tmp_path / "one", paths=["../results/model"])
+    assert contents(tmp_path / "one") == {"parent_/results/model": b"../results/model"}
+
+
+def test_each_item_has_its_own_files_above_the_upload(settings, tmp_path):
+    script = "printf $ORCH_ARRAY_INDEX >> ../model.pt"
+    job = orch.run_command("sh", "-c", script, array="0-2", max_parallel=1, **settings)
+    assert downloaded(job, tmp_path) == {f"parent/{name}": content for name, content in MODELS.items()}
 
 
 MODELS = {f"model.item-{index}.pt": b"%d" % index for index in range(3)}

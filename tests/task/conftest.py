@@ -28,7 +28,7 @@ def local(task_root, monkeypatch):
     """The `local` of a task in this process. Only the task's variables are set, and a test may change them."""
     local = task_root / "task/local"
     secrets = task_root / "task/secrets"
-    for directory in (local / "code", secrets):
+    for directory in (local / "code", local / ".orch", secrets):
         directory.mkdir(parents=True)
     monkeypatch.chdir(local / "code")
     monkeypatch.setattr(environment_cache, "sync_file_system", lambda _: None)  # it waits for all writers of the disk

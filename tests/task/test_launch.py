@@ -176,7 +176,7 @@ def test_no_environment_is_made_for_a(local, command_of, monkeypatch, start, has
 
 def test_an_environment_that_cannot_be_made_ends_the_run_with_the_reason(local, command_of):
     os.environ["ORCH_PYTHON_CACHE"] = str(local / "cache")
-    (local / "packages").touch()
+    (local / ".orch/packages").touch()
     with pytest.raises(SystemExit, match=r"could not prepare the run's environment: .*Not a directory"):
         command_of({"script": ["a.py"]}, launch.start_upload)
 
@@ -193,7 +193,7 @@ def test_a_script_runs_in_its_own_environment_and_can_declare_a_save(local):
     write(local, {"lib/saving/orch.py": "V = 'copy'"})
     script = "import orch, os, sys; print(orch.V, sys.prefix, os.environ['UV_LINK_MODE'])"
     printed = start_on_a_node(local, {"script": ["-c", script], "saving": "lib/saving"})
-    assert printed.split() == ["copy", f"{local}/packages/own", "copy"]
+    assert printed.split() == ["copy", f"{local}/.orch/packages/own", "copy"]
     assert not (local / RECORD).exists()
 
 

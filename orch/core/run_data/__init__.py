@@ -13,8 +13,9 @@ log only grows, so content-defined chunks would find the same duplicates at the 
   all ranks have committed.
 - Fetch (`swarm.py`, `tracker.py`): each chunk travels down its own tree of the fetching nodes. The leader knows nodes
   and sets of files, but no chunks.
-- Read (`current_files.py`, `stored_trees.py`): users see *trees*. A tree has an owner (`model/run_data/owners.py`), a
-  role and plain entries. `server/api/routes/trees.py` lists and reads any tree, and `sdk/launch/downloads/` writes it.
+- Read (`current_files.py`, `stored_trees.py`, `places.py`): users see *trees*. A tree has an owner
+  (`model/run_data/owners.py`), a role and plain entries. `server/api/routes/trees.py` lists and reads any tree, and
+  `sdk/launch/downloads/` writes it.
 
 `protocol.py` declares the store's messages. The I/O is in `common/run_data/`, `server/run_data/` and `node/run_data/`.
 

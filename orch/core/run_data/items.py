@@ -23,6 +23,7 @@ from orch.core.run_data import manifest as manifests
 from orch.core.run_data import tree
 from orch.core.run_data.lineage import Lineage
 from orch.core.run_data.manifest import Entry, Manifest
+from orch.core.run_data.places import places_for
 from orch.model.runs.item_records import CHECKPOINTS, INTERRUPTED
 
 _SHARING_KEYS: Final = frozenset({"ipc_mode", "volumes", "mount", "mounts"})
@@ -108,6 +109,6 @@ def item_generation(files: Manifest, item: Item, outputs: Collection[bytes]) -> 
     saved = moved(files.entries, item.checkpoint, CHECKPOINTS % item.number)
     output_entries = [entry for entry in files.entries if entry.path in outputs]
     prefix = INTERRUPTED + b"/%d/" % item.number
-    home = manifests.home_place(output_entries)
-    written = [replace(entry, path=prefix + manifests.local_path(entry.path, home)) for entry in output_entries]
+    places = places_for(output_entries, output_entries)
+    written = [replace(entry, path=prefix + places.name(entry.path)) for entry in output_entries]
     return replace(files, entries=(*saved, *written), checkpoint=tree.parent_of(CHECKPOINTS))

@@ -16,7 +16,6 @@ from msgspec.structs import replace
 from orch.core.run_data.chunks import CHUNK_BYTES, digest_of
 from orch.model.errors import BadRequest
 from orch.model.run_data.stored import DIGEST_BYTES, split_digests
-from orch.task.left_out import home_name
 
 VERSION: Final = 1
 MAX_MANIFEST_BYTES: Final = 512 << 20
@@ -183,13 +182,6 @@ def entries_below(entries: Iterable[Entry], paths: Iterable[bytes]) -> list[Entr
     """See `Manifest.below`."""
     prefixes = tuple(path + b"/" for path in paths)
     return [entry for entry in entries if (entry.path + b"/").startswith(prefixes)]
-
-
-def home_place(entries: Iterable[Entry]) -> bytes:
-    """A directory for the files of a run's home, which none of these entries of its working directory uses."""
-    code = b"local/code/"
-    rivals = (entry.path.removeprefix(code) for entry in entries if entry.path.startswith(code + b"home"))
-    return home_name({path.partition(b"/")[0].decode(errors="replace") for path in rivals}).encode()
 
 
 def local_path(path: bytes, home: bytes = b"home") -> bytes:

@@ -10,7 +10,8 @@ from typing import Final, NamedTuple, TypeAlias
 
 from msgspec.structs import replace
 
-from orch.core.run_data.manifest import Entry, Kind, Manifest, Role, home_place, local_path
+from orch.core.run_data.manifest import Entry, Kind, Manifest, Role
+from orch.core.run_data.places import Places, places_for
 
 Decode: TypeAlias = Callable[[bytes], str]
 """Makes a name of a stored path, which need not be UTF-8."""
@@ -56,23 +57,21 @@ def overlay(trees: Iterable[Tree]) -> Tree:
 def tree_of(manifests: Iterable[Manifest], role: Role, decode: Decode) -> Tree:
     """A role's tree in the manifests of a job's tasks, oldest first."""
     manifests = list(manifests)
-    home = home_place(entry for manifest in manifests for entry in (*manifest.stored_entries, *manifest.removed))
-    return overlay(_tree_in(manifest, role, decode, home) for manifest in manifests)
+    entries = (entry for manifest in manifests for entry in (*manifest.stored_entries, *manifest.removed))
+    places = places_for(entries, (entry for manifest in manifests for entry in manifest.edited))
+    return overlay(_tree_in(manifest, role, decode, places) for manifest in manifests)
 
 
-def _tree_in(manifest: Manifest, role: Role, decode: Decode, home: bytes) -> Tree:
+def _tree_in(manifest: Manifest, role: Role, decode: Decode, places: Places) -> Tree:
+    def placed(entry: Entry) -> Entry:
+        if entry.kind is not Kind.SYMLINK:
+            return entry
+        return replace(entry, target=places.link_target(entry, manifest.linked_path(entry)))
+
     def by_name(entries: Iterable[Entry]) -> dict[str, Entry]:
-        return {decode(local_path(entry.path, home)): _with_relative_link(manifest, entry, home) for entry in entries}
+        return {decode(places.name(entry.path)): placed(entry) for entry in entries}
 
     return Tree(by_name(manifest.written(role)), by_name(manifest.left_alone(role)), by_name(manifest.deleted(role)))
-
-
-def _with_relative_link(manifest: Manifest, entry: Entry, home: bytes) -> Entry:
-    """An absolute link to another file of the task means nothing elsewhere."""
-    if not (path := manifest.linked_path(entry)):
-        return entry
-    directory = posixpath.dirname(local_path(entry.path, home))
-    return replace(entry, target=posixpath.relpath(b"/" + local_path(path + b"/", home), b"/" + directory))
 
 
 def without_edits(manifest: Manifest) -> Manifest:

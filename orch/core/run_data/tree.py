@@ -63,7 +63,7 @@ class Baseline(msgspec.Struct, frozen=True, kw_only=True):
     recyclable: tuple[tuple[Entry, Status], ...] = ()
     """The uploaded files that the node's cache takes back if the task leaves them unchanged."""
     watched: Mapping[bytes, tuple[bytes, Status]] = {}
-    """The digest and the status of the project's files among `other_uploads`."""
+    """The digest and the status of those `other_uploads` whose change would be a result."""
     edited: tuple[Entry, ...] = ()
     """The undeclared files that earlier attempts have stored."""
     has_edits_on_disk: bool = False

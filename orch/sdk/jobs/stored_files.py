@@ -30,6 +30,7 @@ from orch.sdk.launch.downloads.download import download
 from orch.sdk.launch.retries import patiently
 from orch.sdk.launch.transfers import OUTAGE_SECONDS, listed, open_store, shown
 from orch.task import mlflow_stores
+from orch.task.left_out import PARENT_PLACE
 from orch.task.pasting import shell_command
 
 if TYPE_CHECKING:
@@ -220,7 +221,11 @@ class _Stored:
 
     def _found(self, index: PathIndex, path: str) -> str:
         """A path counts from the top of the upload, or else from the directory in which the run has started."""
-        for candidate in (path, normal_path(f"{self._run.get('Directory') or '.'}/{path}")):
+        candidates = [path, normal_path(f"{self._run.get('Directory') or '.'}/{path}")]
+        if candidates[-1].startswith("../"):  # the places have a suffix if the run has used their names
+            above = candidates[-1].removeprefix("..")
+            candidates += [f"{PARENT_PLACE}_{above}", PARENT_PLACE + above]
+        for candidate in candidates:
             if index.has(candidate):
                 return candidate
         self._check_hidden(shown(path) if path else "the wanted files")

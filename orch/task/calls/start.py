@@ -34,7 +34,7 @@ def run_calls(plan: Plan, local: str) -> int:
     if plan["calls"] > 1 and not plan["reuse"]:
         from ..items.item_space import ItemSpace  # type: ignore[attr-defined, unused-ignore]
 
-        space = ItemSpace(local, modules=plan["paths"], scratch=plan.get("scratch", ()))
+        space = ItemSpace(local, scratch=plan.get("scratch", ()))
     missing = [] if importlib.util.find_spec("orch") else [STANDIN, "lib"]
     own = [f"{local}/{name}" for name in (*plan["paths"], *missing)]
     directories = dict.fromkeys([*own, f"{local}/code"])

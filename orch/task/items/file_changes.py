@@ -52,11 +52,15 @@ def is_within(path: str, roots: Iterable[str]) -> bool:
 
 
 class Baseline:
-    """The stamps of all that is below `roots`, except `excluded`. Methods raise OSError."""
+    """The stamps of all that is below `roots`, except `excluded` and what starts with one of the `own_prefixes`.
 
-    def __init__(self, roots: Sequence[str], excluded: Iterable[str]) -> None:
+    Methods raise OSError.
+    """
+
+    def __init__(self, roots: Sequence[str], excluded: Iterable[str], own_prefixes: tuple[str, ...] = ()) -> None:
         self.stamps: dict[str, Stamp] = {}
         self.excluded = set(excluded)
+        self._own_prefixes = own_prefixes
         self._roots = roots
         self._children: dict[str, set[str]] = {}
         self._devices = {os.lstat(root).st_dev for root in roots}
@@ -119,7 +123,7 @@ class Baseline:
         waiting = [(root, touched is None) for root in self._roots]
         while waiting:
             path, is_deep = waiting.pop()
-            if path in foreign:
+            if path in foreign or path.startswith(self._own_prefixes):
                 continue
             try:
                 status = os.lstat(path)

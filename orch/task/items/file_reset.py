@@ -21,7 +21,7 @@ COPIED_BYTES = 1 << 20
 
 
 class FileReset:
-    """`state` is a directory outside the roots. Methods raise OSError.
+    """`state` is a directory that the baseline does not cover. Methods raise OSError.
 
     `uploaded` has the size and the modification time of each file that `fetch` can write again.
     """
@@ -33,8 +33,9 @@ class FileReset:
         state: str,
         uploaded: Mapping[str, Sequence[int]],
         fetch: Callable[[Sequence[str]], object],
+        own_prefixes: tuple[str, ...] = (),
     ) -> None:
-        self._baseline = Baseline(roots, excluded)
+        self._baseline = Baseline(roots, excluded, own_prefixes)
         self._state = state
         self._fetch = fetch
         self._copies: dict[str, str] = {}

@@ -17,6 +17,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import IO
 
+from ..layout import OWN
 from ..processes.standard_input import DROPPED, unread_bytes
 from ..processes.stopping import Stop, kill_tree, stop_signals
 
@@ -95,8 +96,8 @@ class ItemProcess:
         self._stop_signal = getattr(signal, signal_name, signal.SIGTERM)
         self.stops: list[int] = []
         """The signals that have asked the task to stop."""
-        self.stdout = Log(local / "item-stdout", sys.stdout.buffer)
-        self.stderr = Log(local / "item-stderr", sys.stderr.buffer)
+        self.stdout = Log(local / OWN / "item-stdout", sys.stdout.buffer)
+        self.stderr = Log(local / OWN / "item-stderr", sys.stderr.buffer)
         self._command = [os.fsencode(word) for word in command]
         self._tick = tick
         self._pid = 0

@@ -6,7 +6,7 @@ item. So the items share the worker's directories, and the worker undoes what ea
 | After | Undone |
 |---|---|
 | a failed attempt that is retried | processes, shared memory, and all files; after a save, only the declared outputs |
-| an item | processes, shared memory, packages, and all files of the working directory, `home` and `tmp` |
+| an item | processes, shared memory, packages, and all files of `local` and `tmp` |
 | an item, with `reuse` | processes, System V shared memory, the outputs and the checkpoint |
 
 Example: item 3 writes `out/a`, `ckpt/step` and `notes`, and fails. Its retry finds `ckpt/step` and `notes`, and fails
@@ -29,7 +29,8 @@ from contextlib import suppress
 
 assert sys.platform != "win32"
 
-from ..left_out import CODE, HOME, LeftOut  # noqa: E402
+from ..layout import HOME, OWN  # noqa: E402
+from ..left_out import LeftOut  # noqa: E402
 from ..node_api import Rejected, ask_node  # noqa: E402
 from ..processes import kernel  # noqa: E402
 from . import item_rules, leftovers  # noqa: E402
@@ -37,8 +38,9 @@ from .file_changes import Changes, is_within  # noqa: E402
 from .file_reset import FileReset  # noqa: E402
 from .spool import Spool  # noqa: E402
 
-STATE = "items"
-"""The worker's own directory, below `local`."""
+MARK_FILE = "items/running"
+DEFAULT_CHECKPOINT = "items/checkpoint"
+"""Both are below `local`."""
 SHARED_MEMORY = "/dev/shm"
 FETCHED_FILES = 2000
 """The paths in one request to the node. So many paths of the greatest length, 4 KiB, fit the node's limit of 8 MiB."""
@@ -51,25 +53,35 @@ When the worker has exited, the node replaces the state `RUNNING`.
 """
 
 
+def _open_mark(path: str, second_name: str) -> int:
+    """Open the mark by a hard link. inotify then reports its writes in orch's directory, where nothing watches."""
+    for name in (path, second_name):
+        os.makedirs(os.path.dirname(name), exist_ok=True)
+    os.close(os.open(path, os.O_WRONLY | os.O_CREAT, 0o666))
+    with suppress(FileNotFoundError):
+        os.unlink(second_name)
+    os.link(path, second_name)
+    return os.open(second_name, os.O_RDWR)
+
+
 class ItemSpace:
     """The directories, processes and shared memory that the items of one worker use in turns.
 
-    For each item, call `begin`, then `prepare_retry` between its attempts, and then `finish`. `modules` are directories
-    below `local`. `outputs` and `checkpoint` are paths from the working directory, and `scratch` from the task's.
+    For each item, call `begin`, then `prepare_retry` between its attempts, and then `finish`. `outputs` and
+    `checkpoint` are paths from the working directory, and `scratch` from the task's.
     """
 
     def __init__(
         self,
         local: str,
         *,
-        modules: Sequence[str] = (),
         outputs: Sequence[str] = (),
         checkpoint: str = "",
         reuse: bool = False,
         scratch: Sequence[str] = (),
     ) -> None:
         local = os.path.realpath(local)
-        self.state = f"{local}/{STATE}"
+        own = f"{local}/{OWN}"
         self.interrupted: list[int] = []
         """The position of the item during which this task was killed, if there is such an item."""
         self._kills = 0
@@ -79,32 +91,32 @@ class ItemSpace:
         self._local = local
         self._code = f"{local}/code"
         self._outputs = [f"{self._code}/{name}" for name in outputs]
-        self._checkpoint = f"{self._code}/{checkpoint}" if checkpoint else f"{self.state}/checkpoint"
+        self._checkpoint = f"{self._code}/{checkpoint}" if checkpoint else f"{local}/{DEFAULT_CHECKPOINT}"
         self._is_checkpoint_named = bool(checkpoint)
         self._is_checkpoint_restored = False
         self._position = 0
         self._index = 0
 
         os.environ["ORCH_CHECKPOINT_DIR"] = self._checkpoint
-        os.makedirs(self.state, exist_ok=True)
         with suppress(FileExistsError):
             os.makedirs(self._checkpoint)
-        self._mark = os.open(f"{self.state}/running", os.O_RDWR | os.O_CREAT, 0o666)
+        self._mark = _open_mark(f"{local}/{MARK_FILE}", f"{own}/running")
         self._take_over_mark()
 
         kernel.adopt_orphans()
         description = ask_node("describe")
         self._segments = leftovers.Segments(description.get("ipc_namespace", ""))
         self._packages = leftovers.ChangedPackages(local)
-        spool = f"{self.state}/outputs"
+        spool = f"{own}/outputs"
         self.spool = Spool(spool, functools.partial(ask_node, "store_outputs", paths=[self.for_node(spool)]))
         owns_shared_memory = description.get("owns_shared_memory") and os.path.isdir(SHARED_MEMORY)
         self._memory = [SHARED_MEMORY] if owns_shared_memory else []
         stamps = description.get("uploaded", {})
         uploaded = {local + path.removeprefix("local"): stamp for path, stamp in stamps.items()}
-        roots = [*self._own_directories(modules), *self._memory]
-        caches = [f"{local}/home/.cache"]  # a model that one item has downloaded serves the next item too
-        self._files = FileReset(roots, caches, f"{self.state}/baseline", uploaded, self._fetch_uploads)
+        roots = [*self._own_directories(), *self._memory]
+        cache = f"{local}/home/.cache"  # a model that one item has downloaded serves the next item too
+        excluded = [cache, f"{local}/{MARK_FILE}"]
+        self._files = FileReset(roots, excluded, f"{own}/baseline", uploaded, self._fetch_uploads, own_prefixes=(own,))
         self._reset_changes()  # those of the item during which the worker was killed
 
     def for_node(self, path: str) -> str:
@@ -185,21 +197,20 @@ class ItemSpace:
         """Whether a written file outside the declared outputs goes with the item's outcome."""
         if self._reuses or stat.S_ISDIR(status.st_mode) or is_within(path, [self._checkpoint]):
             return False
+        if not is_within(path, [self._local]):
+            return False
         name = self.for_node(path)
         before = self._files.stamp_before(path)
-        if not name.startswith((f"{CODE}/", f"{HOME}/")):
-            return False
         if before is None:
             return not self._left_out.has(name)
         # `chmod` and a new hard link change a file's status, but not its content.
         is_same = (before.inode, before.size, before.mtime_ns) == (status.st_ino, status.st_size, status.st_mtime_ns)
-        return not is_same and not self._left_out.has(name, is_uploaded=name.startswith(CODE))
+        return not is_same and not self._left_out.has(name, is_uploaded=not is_within(name, [HOME]))
 
-    def _own_directories(self, modules: Sequence[str]) -> list[str]:
+    def _own_directories(self) -> list[str]:
         """The directories to reset. They belong to this task alone, so none is a link or lies on a volume."""
         local = self._local
-        candidates = {self._code, self._checkpoint, f"{local}/home"}
-        candidates.update(f"{local}/{name}" for name in modules)
+        candidates = {local}
         if os.path.basename(local) == "local":
             task_directory = os.path.dirname(local)  # `/` for a task with its own root file system
             temporary = os.path.join(task_directory, "tmp")
@@ -208,8 +219,7 @@ class ItemSpace:
             candidates.add(temporary)
         volumes = [point for point in kernel.mount_points() if point != "/" and not is_within(local, [point])]
         directories = {path for path in candidates if os.path.isdir(path) and os.path.realpath(path) == path}
-        outermost = [path for path in directories if not is_within(path, directories - {path})]
-        return sorted(path for path in outermost if not is_within(path, volumes))
+        return sorted(path for path in directories if not is_within(path, volumes))
 
     def _take_over_mark(self) -> None:
         """Learn whether this task's last start was killed during an item, and mark the worker as idle."""

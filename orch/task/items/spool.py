@@ -1,16 +1,16 @@
 """The directory in which the files of finished items wait until the node stores them, each below its item's index."""
 
 # Importing pathlib would delay the worker of every map.
-# ruff: noqa: PTH103, PTH104, PTH112, PTH120
+# ruff: noqa: PTH103, PTH104, PTH112, PTH115, PTH118, PTH120, PTH211
 
 from __future__ import annotations
 
 import os
 import shutil
 import stat
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 
-from ..left_out import home_name
+from ..left_out import HOME_PLACE, PARENT_PLACE, free_name
 
 STORED_KINDS = (stat.S_IFREG, stat.S_IFDIR, stat.S_IFLNK)
 """Sockets, pipes and devices have no content that a download could restore."""
@@ -18,6 +18,31 @@ STORED_KINDS = (stat.S_IFREG, stat.S_IFDIR, stat.S_IFLNK)
 
 def size_of(written: Mapping[str, os.stat_result]) -> int:
     return sum(status.st_size for status in written.values() if stat.S_ISREG(status.st_mode))
+
+
+class _Places:
+    """The names of one item's files in its outputs. Paths start at the working directory."""
+
+    def __init__(self, paths: Iterable[str]) -> None:
+        taken = {path.partition("/")[0] for path in paths}
+        self._home = free_name(HOME_PLACE, taken)
+        self._parent = free_name(PARENT_PLACE, taken)
+
+    def name(self, path: str) -> str:
+        if f"{path}/".startswith("../home/"):
+            return self._home + path.removeprefix("../home")
+        if path.startswith("../"):
+            return self._parent + path.removeprefix("..")
+        return path
+
+    def link_target(self, link: str) -> str:
+        """A link into or out of the home or the parent leads to the same file under the new names."""
+        target = os.readlink(link)
+        linked = os.path.relpath(os.path.join(os.path.dirname(link), target))
+        is_outside_local = linked == ".." or f"{linked}/".startswith("../../")
+        if is_outside_local or (self.name(link), self.name(linked)) == (link, linked):
+            return target
+        return os.path.relpath(self.name(linked), os.path.dirname(self.name(link)) or ".")
 
 
 class Spool:
@@ -31,20 +56,21 @@ class Spool:
     def add(self, index: int, written: Mapping[str, os.stat_result]) -> bool:
         """Move an item's files here, and return whether it has any. Raises: OSError.
 
-        The names start at the working directory. `../home/a` becomes `home/a`; see `home_name`.
+        The names start at the working directory. `../home/a` becomes `home/a`, and `../a` becomes `parent/a`.
         """
         names = [name for name in sorted(written) if stat.S_IFMT(written[name].st_mode) in STORED_KINDS]
-        home = home_name({name.partition("/")[0] for name in names})
+        places = _Places(names)
         for name in names:
             mode = written[name].st_mode
-            stored = home + name.removeprefix("../home") if name.startswith("../home/") else name.removeprefix("../")
-            target = f"{self._directory}/{index}/{stored}"
+            target = f"{self._directory}/{index}/{places.name(name)}"
             directory = target if stat.S_ISDIR(mode) else os.path.dirname(target)
             if not os.path.isdir(directory):
                 os.makedirs(directory)
             if stat.S_ISREG(mode):
                 os.close(os.open(name, os.O_RDONLY))  # an unreadable file must fail only its own item
-            if not stat.S_ISDIR(mode):  # a directory stays, because it may hold uploaded files too
+            if stat.S_ISLNK(mode):
+                os.symlink(places.link_target(name), target)
+            elif not stat.S_ISDIR(mode):  # a directory stays, because it may hold uploaded files too
                 os.rename(name, target)
         return bool(names)
 

@@ -12,6 +12,7 @@ import os
 import site
 import sys
 
+from ..layout import PACKAGES
 from . import launchers
 from .package_reset import RECORD, remove
 
@@ -28,10 +29,10 @@ _MAX_LINKS = 64
 
 def enter(local: str, *, has_items: bool) -> None:
     """Create the environment, and make it that of this process. Raises: OSError."""
-    target = f"{local}/packages/own"
+    target = f"{local}/{PACKAGES}/own"
     parents = [name for name in sys.path if name.endswith(("site-packages", "dist-packages"))]
     if has_items:
-        original = f"{local}/packages/original"
+        original = f"{local}/{PACKAGES}/original"
         _create(target, parents)
         remove(original)
         os.rename(target, original)

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 from .. import environment
+from ..layout import OWN, PACKAGES
 from ..user_text import NotText
 from . import conda_prefix, layers, pip_install, pip_settings, poetry_sources
 from .environment_cache import cached, digest
@@ -149,7 +150,7 @@ def _layer(
     key = [*key, parents, inherited]
     for wanted in lists:
         key.append([wanted.packages, wanted.files, wanted.sources.settings, digest(wanted.sources.paths, root)])
-    cache = local / "packages" if any(wanted.sources.can_change for wanted in lists) else environment.cache(local)
+    cache = local / PACKAGES if any(wanted.sources.can_change for wanted in lists) else environment.cache(local)
     if release() and agreed_besides is not None:
         made = agreed_environment(
             base, key, cache, build, lambda path: constraints_of(path, parents) + agreed_besides, local
@@ -220,7 +221,7 @@ def _with_script(base: Base, script: InlineScript, local: Path) -> Path:
     configuration = [file for directory in directories for file in _uv_configuration(directory)]
     files = [*(root / name for name in script["files"]), *sources.paths, *configuration]
     key = [script["metadata"], sources.settings, digest(files, root)]
-    cache = local / "packages" if script["can_change"] else environment.cache(local)
+    cache = local / PACKAGES if script["can_change"] else environment.cache(local)
     if shares_lock:
         return agreed_environment(base, [*key, UNLOCKED], cache, build, _resolution_of, local)
     return cached(base, key, cache, build)
@@ -243,7 +244,7 @@ def _with_poetry(base: Base, project: PoetryProject, local: Path) -> tuple[Path,
     own = []
     if editable and project["is_complete"]:
         packages = [package for package in packages if package not in editable]
-        own.append(OwnPackages(["-r", poetry_sources.write_project(local / "packages/editable", project, editable)]))
+        own.append(OwnPackages(["-r", poetry_sources.write_project(local / PACKAGES / "editable", project, editable)]))
     if project["is_package"]:
         advice = "If the project is no package, set `package-mode = false` in [tool.poetry]"
         own.append(OwnPackages(["--no-config", "-e", str(root / project["directory"])], advice))
@@ -260,7 +261,7 @@ def _with_poetry(base: Base, project: PoetryProject, local: Path) -> tuple[Path,
     sources = Sources(root, map(poetry_sources.requirement, packages), os.environ)
     key = [project, sources.settings, digest(sources.paths, root)]
     can_change = not project["is_complete"] and (sources.can_change or editable)
-    cache = local / "packages" if can_change else environment.cache(local)
+    cache = local / PACKAGES if can_change else environment.cache(local)
     if release() and not project["is_complete"]:
         return agreed_environment(base, key, cache, build, constraints_of, local), own
     return cached(base, key, cache, build), own
@@ -343,7 +344,8 @@ def _locate(name: str, pins: Pins, local: Path) -> tuple[Path, Path, Path]:
         return place / name, Path(os.path.normpath(place / pins["workspace"])), local / SURROUNDINGS
     project = Path(name).resolve()
     if project.is_dir() and not os.access(project, os.W_OK):  # uv and build backends write there
-        project = shutil.copytree(project, local / "project-copy", dirs_exist_ok=True, copy_function=shutil.copyfile)
+        copy = local / OWN / "project-copy"
+        project = shutil.copytree(project, copy, dirs_exist_ok=True, copy_function=shutil.copyfile)
         return project, project, project
     above = [path for path in (project, *project.parents) if path.is_relative_to(local)]
     top = next((path for path in above if (path / "uv.lock").exists()), project)

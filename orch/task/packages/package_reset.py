@@ -6,9 +6,11 @@ import json
 import os
 import stat
 
+from ..layout import PACKAGES
+
 Listing = dict[str, tuple[int, ...]]
 """By path below a directory: what every write changes. The directory itself is "", and other paths start with "/"."""
-RECORD = "packages/reset.json"
+RECORD = f"{PACKAGES}/reset.json"
 """Below the task's `local`: the directories that `PackageReset` needs."""
 
 

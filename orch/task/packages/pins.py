@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TypedDict
 
+from ..layout import OWN
+
 
 class _OptionalKeys(TypedDict, total=False):
     in_image: bool
@@ -94,5 +96,5 @@ class Pins(TypedDict, total=False):
     poetry: PoetryProject
 
 
-SURROUNDINGS = "surroundings"
+SURROUNDINGS = f"{OWN}/surroundings"
 """Below the task's `local`: the files that a project needs from outside the working directory."""

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from .. import environment
+from ..layout import PACKAGES
 from . import environment_cache
 from .package_reset import RECORD, Listing, copy_entry, differences, list_tree, remove, revert
 
@@ -31,7 +32,7 @@ class PrivateEnvironment(NamedTuple):
 
     def allow_reset(self, local: Path) -> None:
         """Make the present state the state that `PackageReset` restores."""
-        additions = local / "packages/additions"
+        additions = local / PACKAGES / "additions"
         remove(str(additions))
         additions.mkdir(parents=True)
         installed = differences(self.unchanged, list_tree(str(self.written)))

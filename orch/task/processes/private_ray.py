@@ -22,6 +22,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from .. import environment
+from ..layout import OWN
 from ..node_api import get, put
 from .certificates import fetch_certificate
 from .children import POLL_SECONDS, run_all
@@ -160,7 +161,7 @@ class _Ray:
         self.host = host
         self.versions = versions
         self._python = python
-        self._log = Path(os.environ["NOMAD_TASK_DIR"], "ray-start.log")
+        self._log = Path(os.environ["NOMAD_TASK_DIR"], OWN, "ray-start.log")
         self._process: subprocess.Popen[bytes] | None = None
 
     @contextlib.contextmanager

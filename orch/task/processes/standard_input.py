@@ -13,6 +13,8 @@ import sys
 import time
 from contextlib import suppress
 
+from ..layout import OWN
+
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from socket import socket
@@ -23,7 +25,7 @@ STREAMED = "stdin-streamed"
 """Below `local`: an empty file, if the input arrives in segments."""
 DROPPED = "stdin-dropped"
 """Below `local`: an empty file, if there is input that the run was not sent. A read then ends the program."""
-FAILED = "stdin-failed"
+FAILED = f"{OWN}-stdin-failed"
 """Below `local`: an empty file, once the program has read input that it cannot get."""
 SEGMENT = "private-stdin-"
 """With a number, the blob of a segment. An empty segment is the end of the input."""

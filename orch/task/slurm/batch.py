@@ -16,6 +16,7 @@ import tempfile
 from collections.abc import Sequence
 
 from .. import environment
+from ..layout import OWN
 from ..processes.children import cannot_start
 from . import peers, shared_files
 from .job import BASELINE_FILE, FAILURE_FILE, JOB_FILE, STATE, Job, SlurmPlan, digest, job_variables, pattern_values
@@ -35,15 +36,15 @@ def batch_command(plan: SlurmPlan, command: Sequence[str], local: str) -> list[s
     root = os.path.normpath(os.path.join(list(sys.modules[package].__path__)[-1], *[".."] * len(package.split("."))))
     code = f"import sys; sys.path.insert(0, {root!r}); from {__package__}.commands import main; sys.exit(main())"
     start = [sys.executable, "-I", "-S", "-c", code]
-    os.makedirs(f"{local}/slurm/bin", exist_ok=True)
+    os.makedirs(f"{local}/{OWN}/slurm/bin", exist_ok=True)
     absent = [name for name in ("module", "ml", "conda") if not shutil.which(name)]
     for name in ("srun", "scontrol", "sbatch", *absent):
-        with open(f"{local}/slurm/bin/{name}", "w") as file:
+        with open(f"{local}/{OWN}/slurm/bin/{name}", "w") as file:
             file.write(f'#!/bin/sh\nexec {shlex.join(start)} {name} "$@"\n')
         os.chmod(file.name, 0o755)
-    with open(f"{local}/slurm/{PLAN_FILE}", "w") as file:
+    with open(f"{local}/{OWN}/slurm/{PLAN_FILE}", "w") as file:
         json.dump(plan, file)
-    os.environ["PATH"] = f"{local}/slurm/bin{os.pathsep}{os.environ['PATH']}"
+    os.environ["PATH"] = f"{local}/{OWN}/slurm/bin{os.pathsep}{os.environ['PATH']}"
     choose_interface()
     return [*start, "batch", os.path.abspath(command[0]), *command[1:]]
 
@@ -63,7 +64,7 @@ def _login_variables(command: Sequence[str], state: str) -> dict[str, str]:
 def run_batch(command: Sequence[str]) -> int:
     """Returns the exit code of this node's task."""
     local = os.environ["NOMAD_TASK_DIR"]
-    with open(f"{local}/slurm/{PLAN_FILE}", "rb") as file:
+    with open(f"{local}/{OWN}/slurm/{PLAN_FILE}", "rb") as file:
         plan: SlurmPlan = json.load(file)
     count = len(plan["tasks"])
     rank = int(os.environ["NODE_RANK"]) if count > 1 else 0
@@ -83,7 +84,7 @@ def run_batch(command: Sequence[str]) -> int:
         "paths": {**{name: own.get(name, "") for name in peers.OWN_VARIABLES}, "real": os.path.realpath(local)},
         "input": [status.st_dev, status.st_ino],
     }
-    with tempfile.TemporaryDirectory(dir=f"{local}/slurm") as state:
+    with tempfile.TemporaryDirectory(dir=f"{local}/{OWN}/slurm") as state:
         for name, content in (
             (JOB_FILE, job),
             (BASELINE_FILE, shared_files.listing(shared_files.top()) if holds else {}),

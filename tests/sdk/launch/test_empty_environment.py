@@ -33,7 +33,7 @@ class Node:
 
     def run(self, *command, local="task", **env):
         local = self.root / local
-        self.own = local / "packages/own"
+        self.own = local / ".orch/packages/own"
         (local / "code").mkdir(parents=True, exist_ok=True)
         (local / entry.PLAN).write_text(json.dumps({"command": command}))
         env |= {"PATH": os.defpath, "NOMAD_TASK_DIR": local, "ORCH_PYTHON_CACHE": self.root / "cache"}

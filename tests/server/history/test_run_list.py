@@ -12,8 +12,6 @@ from orch.cli.commands.overview import QUEUES
 from orch.cli.display.restore_report import warn_of_stops
 from orch.cli.flags import parse
 from orch.model.errors import BadRequest, NotFound
-from orch.sdk.jobs.stored_files import files_note
-from tests.support.cases import cases
 from tests.support.cli import run as run
 from tests.support.history import batch, world_of
 from tests.support.history import short_rounds as short_rounds
@@ -294,19 +292,6 @@ def test_no_cause_of_a_call_or_an_item_has_a_secret(world, tmp_path, monkeypatch
     with pytest.raises(Exception, match="ValueError: <redacted>") as raised:
         call.result(60)
     assert "canary" not in str(raised.value)
-
-
-@cases("options", a_script={}, an_array={"array": "0"})
-def test_files_of_the_home_and_above_the_upload_are_not_lost_silently(world, tmp_path, options):
-    (code := tmp_path / "code").mkdir()
-    script = "mkdir home ../results; echo 1 >home/x; echo 2 >../home/x; echo 3 >../results/model"
-    settings = {"cluster": orch.Cluster(world.client), "working_dir": code, "memory": 128, "cpu": 50}
-    job = orch.run_command("sh", "-c", script, **settings, **options)
-    job.wait("complete", 60)
-    job.download(out := tmp_path / "out")
-    files = {path.relative_to(out).as_posix(): path.read_text() for path in out.rglob("x")}
-    assert files == {"home/x": "1\n", "home_/x": "2\n"}
-    assert "only on the node: ../results/model\n" in files_note(world.client, ("default", job.id))
 
 
 def test_a_stopped_array_without_a_finished_item_has_no_results_to_keep(world, tmp_path):

@@ -142,11 +142,12 @@ def test_a_call_that_succeeds_stores_its_checkpoint_only_if_the_node_has_a_save(
     assert bench.requests == [("store", 0, "deliberate", True)]
 
 
-def test_the_modules_of_a_map_are_reset_and_are_no_results(bench):
+def test_the_modules_of_a_map_are_reset_and_a_file_beside_them_is_a_result(bench):
     write(bench.local, {"lib/own/a.py": ""})
     call = function("os.listdir('../lib/own'), [open(name, 'w').close() for name in ('../lib/own/new', 'own')]")
     bench.start_calls(call, 2, paths=["lib/own"]).finish()
-    assert bench.value(1)[0] == ["a.py"] and bench.stored_files().keys() == {"0/own", "1/own"}
+    assert bench.value(1)[0] == ["a.py"]
+    assert bench.stored_files().keys() == {"0/own", "1/own", "0/parent/lib/own/new", "1/parent/lib/own/new"}
 
 
 @pytest.mark.parametrize("reuse", [False, True])

@@ -135,24 +135,29 @@ def test_only_the_marked_item_is_blamed_for_kills_of_its_worker(node, local, sta
 @cases(
     "path, settings, is_kept",
     module=("local/lib/own/new", {}, False),
-    other_library=("local/lib/other/new", {}, True),
+    file_above_the_upload=("local/results/new", {}, False),
+    own_file=("local/.orch-starts", {}, True),
     temporary_file=("tmp/new", {}, False),
     own_shared_memory=("shm/new", {"owns_shared_memory": True}, False),
     shared_memory_of_others=("shm/new", {}, True),
     volume=("local/home/new", {"mounts": ["local/home"]}, True),
     directory_on_a_volume=("local/lib/own/new", {"mounts": ["local/lib"]}, True),
     task_on_a_mount=("local/code/new", {"mounts": ["local"]}, False),
-    directory_behind_a_link=("local/linked/sub/new", {}, True),
 )
 def test_reset_of_a_file_in(node, local, monkeypatch, path, settings, is_kept):
-    write(local.parent, {"local/lib/own/a": "", "local/lib/other/sub/a": "", "shm/a": ""})
-    (local / "linked").symlink_to("lib/other")
+    write(local.parent, {"local/lib/own/a": "", "shm/a": ""})
     node.description = settings
     mounts = {"/", *(f"{local.parent}/{name}" for name in settings.get("mounts", ()))}
     monkeypatch.setattr(kernel, "mount_points", lambda: mounts)
-    run_item(ItemSpace(str(local), modules=["lib/own", "linked/sub", "missing"]), local.parent, {path: ""})
+    run_item(ItemSpace(str(local)), local.parent, {path: ""})
     assert (local.parent / path).exists() == is_kept
     assert (local.parent / "tmp").is_dir()
+
+
+def test_an_item_that_writes_nothing_makes_the_worker_list_nothing(node, local, monkeypatch):
+    space = ItemSpace(str(local))
+    monkeypatch.setattr(os, "listdir", None)
+    assert run_item(space, local, {".orch/item-stdout": "printed"}) == []
 
 
 def test_a_tmp_beside_a_directory_of_another_name_is_not_the_tasks(node, local):

@@ -238,13 +238,13 @@ def test_a_cancelled_item_gets_the_runs_own_signal_and_the_time_to_save(bench):
 
 
 def test_the_outcome_of_an_item_that_kills_its_worker_has_the_last_log(bench):
-    script = 'echo last; until [ -s "$NOMAD_TASK_DIR/item-stdout" ]; do :; done; kill -KILL $PPID'
+    script = 'echo last; until [ -s "$NOMAD_TASK_DIR/.orch/item-stdout" ]; do :; done; kill -KILL $PPID'
     assert [bench.start_array(script).finish() for _ in range(3)] == [-signal.SIGKILL, -signal.SIGKILL, 1]
     assert bench.log() == "last\n"
 
 
 def test_outputs_that_a_killed_worker_has_left_are_not_stored(bench):
-    write(bench.local, {"items/outputs/5/out/a": "old"})
+    write(bench.local, {".orch/outputs/5/out/a": "old"})
     bench.start_array("mkdir out; touch out/a").finish()
     assert bench.manifests == [{"0/out/a": ""}]
 
@@ -308,7 +308,7 @@ def test_a_helper_may_finish_the_outputs_after_the_items_exit(bench):
 
 
 def test_a_line_that_arrives_in_parts_has_one_prefix_in_the_tasks_log(bench):
-    bench.start_array('printf a; until [ -s "$NOMAD_TASK_DIR/item-stdout" ]; do :; done; echo b').finish()
+    bench.start_array('printf a; until [ -s "$NOMAD_TASK_DIR/.orch/item-stdout" ]; do :; done; echo b').finish()
     assert (bench.stdout, bench.log()) == ("[item 0] ab\n", "ab\n")
 
 

@@ -43,7 +43,7 @@ def enter(local, monkeypatch):
 
 
 def test_the_interpreter_moves_in_front_of_the_nodes_packages(local, enter):
-    own, node = f"{local}/packages/own", f"{local}/node"
+    own, node = f"{local}/.orch/packages/own", f"{local}/node"
     assert enter() == {
         "path": [f"{own}/{SITE}", f"{node}/{SITE}", "last"],
         "executable": f"{own}/bin/python",
@@ -60,26 +60,26 @@ def test_pip_may_install_for_the_user_where_the_nodes_python_allows_that(local, 
     monkeypatch.setattr(site, "getsitepackages", lambda prefixes: [f"{local}/node/{SITE}"])
     monkeypatch.setattr(site, "getusersitepackages", lambda: f"{local}/user")
     enter(has_user_site=has_user_site)
-    assert bool((local / "packages/own" / SITE / "zz_orch_parents.pth").read_text()) != has_user_site
-    settings = (local / "packages/own/pyvenv.cfg").read_text().splitlines()
+    assert bool((local / ".orch/packages/own" / SITE / "zz_orch_parents.pth").read_text()) != has_user_site
+    settings = (local / ".orch/packages/own/pyvenv.cfg").read_text().splitlines()
     assert f"include-system-site-packages = {str(has_user_site).lower()}" in settings
 
 
 def test_neither_a_restart_nor_the_next_item_finds_an_installation(local, enter):
-    installed = {f"packages/own/{SITE}/new.py": ""}
+    installed = {f".orch/packages/own/{SITE}/new.py": ""}
     for _ in range(2):
         enter(has_items=True)
         assert not list(local.rglob("new.py"))
         reset = PackageReset(str(local))
         write(local, installed)
-        (local / "packages/own/bin/pip").unlink()
+        (local / ".orch/packages/own/bin/pip").unlink()
         assert reset.restore() and not list(local.rglob("new.py"))
-        assert f"{local}/packages/own/bin/python" in (local / "packages/own/bin/pip").read_text()
+        assert f"{local}/.orch/packages/own/bin/python" in (local / ".orch/packages/own/bin/pip").read_text()
         write(local, installed)
 
 
 def test_which_directories_of_the_prefix_are_the_runs_own(local, enter):
-    node, own = local / "node", local / "packages/own"
+    node, own = local / "node", local / ".orch/packages/own"
     for directory, count in (("small", 64), ("large", 65), ("include", 65)):
         write(node / directory, dict.fromkeys(map(str, range(count)), ""))
     write(node, {"share/man/page": "", "share/kit/lab/main.js": "", "share/notice": ""})
@@ -98,7 +98,7 @@ def test_which_directories_of_the_prefix_are_the_runs_own(local, enter):
 def test_only_condas_own_activate_replaces_that_of_the_environment(local, enter, name):
     write(local / "node", {name: ""})
     enter()
-    assert f"VIRTUAL_ENV='{local}/packages/own'" in (local / "packages/own/bin/activate").read_text()
+    assert f"VIRTUAL_ENV='{local}/.orch/packages/own'" in (local / ".orch/packages/own/bin/activate").read_text()
 
 
 def test_a_systems_python_has_its_programs_in_local_and_may_use_lib64(local, enter, monkeypatch):
@@ -107,14 +107,14 @@ def test_a_systems_python_has_its_programs_in_local_and_may_use_lib64(local, ent
     monkeypatch.setattr(empty_environment, "_SYSTEM", f"{local}/node")
     monkeypatch.setattr(sys, "platlibdir", "lib64")
     enter()
-    own = local / "packages/own"
+    own = local / ".orch/packages/own"
     assert (own / "bin/tool").read_text().startswith("#!") and not (own / "bin/tool").is_symlink()
     assert ((own / "bin/ls").exists(), (own / "lib64").readlink()) == (False, Path("lib"))
 
 
 @cases("packages", debians_packages=["/node/dist-packages"], no_packages=[])
 def test_the_place_in_the_path_of_a_python_with(local, enter, packages):
-    assert enter(packages=["first", *packages])["path"] == ["first", f"{local}/packages/own/{SITE}", *packages]
+    assert enter(packages=["first", *packages])["path"] == ["first", f"{local}/.orch/packages/own/{SITE}", *packages]
 
 
 def test_a_run_keeps_its_own_link_mode(enter):
@@ -128,5 +128,5 @@ def test_the_nodes_own_configuration_and_closed_directories_do_not_disturb(local
     access = os.access  # root could read a directory of any mode
     monkeypatch.setattr(os, "access", lambda path, mode: access(path, mode) and not path.endswith("node/closed"))
     enter()
-    own = local / "packages/own"
+    own = local / ".orch/packages/own"
     assert ((own / "pyvenv.cfg").is_symlink(), (own / "closed").readlink()) == (False, local / "node/closed")

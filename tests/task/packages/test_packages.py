@@ -152,7 +152,7 @@ EDITABLE = {**OWN, "is_editable": True}
 def test_the_cache_and_the_agreement_of_replicas_for(node, chosen, plan, is_shared, is_agreed):
     write(node.upload, {**FILES, "pylock.toml": "", "member/uv.lock": ""})
     path, is_agreed_in_a_run = chosen(plan)
-    assert (path.parent, is_agreed_in_a_run) == (node.cache if is_shared else node.local / "packages", False)
+    assert (path.parent, is_agreed_in_a_run) == (node.cache if is_shared else node.local / ".orch/packages", False)
     begin_release()
     assert chosen(plan)[1] == is_agreed
 
@@ -252,9 +252,9 @@ def test_a_cache_that_cannot_be_written_ends_the_task_with_the_reason(node):
 
 @pytest.mark.parametrize("has_items", [False, True])
 def test_the_tasks_own_environment_is_copied_only_for_items(node, monkeypatch, has_items):
-    monkeypatch.setattr(environment, "cache", lambda local: local / "packages")
+    monkeypatch.setattr(environment, "cache", lambda local: local / ".orch/packages")
     path = node.start({"calls": 2 if has_items else 1})
-    assert (path.parent != node.local / "packages") == (node.local / RECORD).exists() == has_items
+    assert (path.parent != node.local / ".orch/packages") == (node.local / RECORD).exists() == has_items
 
 
 def test_a_project_is_installed_from_each_tasks_upload_and_outlasts_a_reset(node):

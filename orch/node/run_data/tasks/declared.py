@@ -64,6 +64,15 @@ def input_paths(task: Task) -> tuple[bytes, ...]:
     return tuple(_normal(given.path) for given in inputs_of(task))
 
 
+def supplied_paths(task: Task) -> tuple[bytes, ...]:
+    """What the node puts into the task directory besides the upload: inputs, volumes and templates."""
+    places = (
+        *(mount.destination for mount in task.volume_mounts),
+        *(template.dest_path for template in task.templates),
+    )
+    return (*input_paths(task), *(_normal(place).lstrip(b"/") for place in places))
+
+
 def _normal(path: str) -> bytes:
     return os.fsencode(posixpath.normpath(path))
 

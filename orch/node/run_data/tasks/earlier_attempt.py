@@ -6,7 +6,6 @@ A file that the store has is deleted. Any other file moves to `earlier-attempts/
 from __future__ import annotations
 
 import os
-import posixpath
 from collections.abc import Collection
 from contextlib import suppress
 from itertools import count
@@ -17,8 +16,8 @@ from orch.core.run_data.manifest import Entry, Kind
 from orch.model.runs.kinds import has_upload
 from orch.node.run_data.host.scanner import Cursor, walk
 from orch.node.run_data.tasks.baseline import load_baseline
-from orch.node.run_data.tasks.declared import input_paths, paths_of
-from orch.node.run_data.tasks.undeclared import CODE, HOME
+from orch.node.run_data.tasks.declared import paths_of, supplied_paths
+from orch.node.run_data.tasks.undeclared import CODE, HOME, written_roots
 from orch.node.state.context import TaskContext
 from orch.task.left_out import LeftOut
 
@@ -40,22 +39,30 @@ def has_checkpoint(context: TaskContext) -> bool:
 
 
 def cleared_roots(context: TaskContext) -> tuple[bytes, ...]:
-    """A run's whole working directory, unless that may have artifacts, which are downloaded only once."""
+    """All that a run can have written, unless that may have artifacts, which are downloaded only once."""
     roots = paths_of(context.task).roots
     if not has_upload(context.alloc.job) or context.task.artifacts:
         return roots
-    return (CODE, *(root for root in roots if not tree.is_within(root, [CODE])))
+    return _outermost([*written_roots(context.directory), *roots])
+
+
+def _outermost(paths: Collection[bytes]) -> tuple[bytes, ...]:
+    return tree.Paths(outputs=tuple(paths)).roots
 
 
 def clear(context: TaskContext, baseline: tree.Baseline, stored: Collection[Entry]) -> Cleared:
     """Take away all that the task has written. `stored` are the files of the task's last exit. Raises: OSError."""
-    volumes = (posixpath.normpath(mount.destination).lstrip("/") for mount in context.task.volume_mounts)
-    mounts = {*input_paths(context.task), *map(os.fsencode, volumes)}
-    listing = dict(walk(context.directory, cleared_roots(context), mounts.__contains__))
-    if has_upload(context.alloc.job):
-        settings = LeftOut()  # the home keeps its hidden files and its caches
-        listing.update(walk(context.directory, [HOME], lambda path: path in mounts or settings.has(os.fsdecode(path))))
-        listing.pop(HOME, None)
+    supplied = set(supplied_paths(context.task))
+    left_out = LeftOut()
+
+    def stays(path: bytes) -> bool:
+        """Of what a run does not store, only the working directory's part is cleared."""
+        return path in supplied or (not tree.is_within(path, roots) and left_out.has(os.fsdecode(path)))
+
+    roots = (CODE, *paths_of(context.task).roots)
+    homes = [HOME] if has_upload(context.alloc.job) else []
+    listing = dict(walk(context.directory, _outermost([*cleared_roots(context), *homes]), stays))
+    listing.pop(HOME, None)
     plan = restore_plan.plan_clearing(listing, baseline, stored, has_artifacts=bool(context.task.artifacts))
     names = (f"{SET_ASIDE}/{number}" for number in count(1))
     target = next(name for name in names if not os.path.lexists(context.directory / name)) if plan.unstored else ""

@@ -35,11 +35,11 @@ from orch.node.run_data.host.scanner import Cursor, walk
 from orch.node.run_data.host.writer import Writer
 from orch.node.run_data.tasks.baseline import load_baseline
 from orch.node.run_data.tasks.declared import (
-    input_paths,
     item_published_paths,
     keeps_all,
     local_directories,
     scratch_paths,
+    supplied_paths,
 )
 from orch.node.run_data.tasks.item_mark import Mark
 from orch.node.run_data.tasks.publishing import LinkedInputs
@@ -193,7 +193,7 @@ class ItemData:
                 del written[path]
         context = self._context
         if mark.takes_all and keeps_all(context):
-            declared = (item.checkpoint, *mark.outputs, *input_paths(context.task))
+            declared = (*mark.paths, *supplied_paths(context.task))
             written |= find_undeclared(context.directory, declared, load_baseline(context), scratch_paths(context)).kept
         if any(status.kind is not Kind.DIRECTORY for status in (saved | written).values()):
             self._commit_generation(item, saved, written, lineage)

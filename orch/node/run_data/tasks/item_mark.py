@@ -43,6 +43,11 @@ class Mark(NamedTuple):
     outputs: tuple[bytes, ...] = ()
     takes_all: bool = False
 
+    @property
+    def paths(self) -> tuple[bytes, ...]:
+        """The mark itself and the paths that it declares; none without a mark."""
+        return (MARK_FILE, self.checkpoint, *self.outputs) if self.checkpoint else ()
+
 
 def decoded[T](data: bytes | bytearray, kind: type[T]) -> T:
     """The worker's JSON as this type. Raises: BadRequest."""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import threading
 import time
 from collections.abc import Callable, Collection
@@ -27,17 +26,17 @@ from orch.node.run_data.tasks import transfers
 from orch.node.run_data.tasks.capture import Capture
 from orch.node.run_data.tasks.declarations import Declarations, Declarer
 from orch.node.run_data.tasks.declared import (
-    input_paths,
     keeps_all,
     keeps_written_files,
     published_paths,
     scratch_paths,
+    supplied_paths,
 )
 from orch.node.run_data.tasks.item_mark import Mark, read_mark
 from orch.node.run_data.tasks.publishing import check_gang, commit_candidates
 from orch.node.run_data.tasks.snapshot import FileChanged, Snapshot
 from orch.node.run_data.tasks.transfers import Notices, Transfer
-from orch.node.run_data.tasks.undeclared import Undeclared, files_above, find_undeclared, unreadable_files
+from orch.node.run_data.tasks.undeclared import Undeclared, find_undeclared, unreadable_files
 from orch.node.run_data.tasks.uploader import Subject, Taken, Uploader
 from orch.node.state.context import TaskContext
 
@@ -372,16 +371,10 @@ class Storer:
     def _undeclared(self) -> Undeclared:
         context = self._context
         mark = read_mark(context.directory) if has_items(context.alloc.job) else Mark()
-        if not keeps_written_files(context):
+        if mark.takes_all or not keeps_written_files(context):
             return Undeclared()
-        of_items = filter(None, (mark.checkpoint, *mark.outputs))
-        declared = (*self._subject.paths.roots, *input_paths(context.task), *of_items)
-        volumes = (os.fsencode(mount.destination.strip("/")) for mount in context.task.volume_mounts)
-        above = files_above(context.directory, (*declared, *volumes), self._subject.baseline)
-        if mark.takes_all:
-            return Undeclared(above=above)
+        declared = (*self._subject.paths.roots, *supplied_paths(context.task), *mark.paths)
         found = find_undeclared(context.directory, declared, self._subject.baseline, scratch_paths(context))
-        found = found._replace(above=above)
         if context.alloc.fills_disk:  # the node needs the space now, so the run keeps only what it has reserved
             disk = context.alloc.group.ephemeral_disk
             return found.within(0 if disk is None else disk.size_mb * MIB)

@@ -6,9 +6,7 @@ For a run that declares no outputs, these files are its outputs. Any other run k
 from __future__ import annotations
 
 import os
-import re
 from collections.abc import Collection, Iterable
-from contextlib import suppress
 from pathlib import Path
 from types import MappingProxyType
 from typing import Final, NamedTuple
@@ -17,11 +15,12 @@ from orch.common.run_data.packing import digest_of_file
 from orch.core.run_data import tree
 from orch.core.run_data.manifest import Entry, Kind, Manifest
 from orch.node.run_data.host.scanner import Cursor, walk
-from orch.task import left_out
+from orch.task import layout
 from orch.task.left_out import LeftOut
 
-CODE: Final = left_out.CODE.encode()
-HOME: Final = left_out.HOME.encode()
+LOCAL: Final = layout.LOCAL.encode()
+CODE: Final = layout.CODE.encode()
+HOME: Final = layout.HOME.encode()
 _ENTRY_BYTES: Final = 256
 """About what a file takes in a manifest, so that even empty files need room."""
 
@@ -39,8 +38,6 @@ class Undeclared(NamedTuple):
     """The uploads that are gone, or that a power loss may have cut short."""
     listing_error: str = ""
     """Why there may be further files."""
-    above: tuple[bytes, ...] = ()
-    """The files above the upload, which are only named."""
 
     @property
     def kept(self) -> tree.Listing:
@@ -80,18 +77,27 @@ class Undeclared(NamedTuple):
     def names(self) -> Manifest:
         """A manifest with only the names of what is not stored."""
         unstored = tuple(sorted((*self.unstored, *self.deleted)))
-        left = (*self.left, *self.above)
-        return Manifest(left=left, left_count=len(left), unstored=unstored, unstored_count=len(unstored))
+        return Manifest(left=self.left, left_count=len(self.left), unstored=unstored, unstored_count=len(unstored))
+
+
+def written_roots(root: Path) -> tuple[bytes, ...]:
+    """The directories in which a new file is the run's.
+
+    The upload of 0.6.0 has no directory for orch's own files, so those cannot be told from others in `local`.
+    """
+    has_own_directory = os.path.lexists(root / layout.LOCAL / layout.OWN)
+    return (LOCAL,) if has_own_directory else (HOME, CODE)
 
 
 def watched_uploads(root: Path, entries: Iterable[Entry]) -> dict[bytes, tuple[bytes, tree.Status]]:
     """See `Baseline.watched`. Raises: OSError."""
     watched = {}
     by_products = LeftOut()
+    prefixes = tuple(path + b"/" for path in written_roots(root))
     with Cursor(root) as cursor:
         for entry in entries:
-            is_projects_file = entry.kind is not Kind.DIRECTORY and entry.path.startswith(CODE + b"/")
-            if not is_projects_file or by_products.has(os.fsdecode(entry.path), is_uploaded=True):
+            is_runs_file = entry.kind is not Kind.DIRECTORY and entry.path.startswith(prefixes)
+            if not is_runs_file or by_products.has(os.fsdecode(entry.path), is_uploaded=True):
                 continue
             if status := cursor.status(entry.path):
                 watched[entry.path] = (entry.digest, status)
@@ -101,12 +107,12 @@ def watched_uploads(root: Path, entries: Iterable[Entry]) -> dict[bytes, tuple[b
 def find_undeclared(
     root: Path, declared: Collection[bytes], baseline: tree.Baseline, scratch: Iterable[str] = ()
 ) -> Undeclared:
-    """Compare the working directory with the upload, and list the home. Raises: OSError."""
+    """Compare the run's directories with the upload. Raises: OSError."""
     no_results = LeftOut([*scratch, *map(os.fsdecode, declared)])
     listing = {}
     listing_error = ""
     try:
-        for path, found in walk(root, [HOME, CODE], lambda path: no_results.has(os.fsdecode(path))):
+        for path, found in walk(root, written_roots(root), lambda path: no_results.has(os.fsdecode(path))):
             if found.kind is not Kind.DIRECTORY:
                 listing[path] = found
     except OSError as error:  # an unreadable directory elsewhere must not cost the declared outputs
@@ -129,23 +135,6 @@ def find_undeclared(
     for path in baseline.other_uploads:
         listing.pop(path, None)
     return Undeclared(edited, listing, (), tuple(unreadable), tuple(deleted), listing_error)
-
-
-def files_above(root: Path, declared: Collection[bytes], baseline: tree.Baseline) -> tuple[bytes, ...]:
-    """What the run wrote to paths such as `../results`.
-
-    They are not stored, because they share `local` with orch's own files, whose names the submitter's version decides.
-    """
-    no_results = LeftOut(map(os.fsdecode, declared))
-    own = re.compile(f"local/({left_out.OWN_NAMES})")
-
-    def skips(path: bytes) -> bool:
-        return bool(own.fullmatch(os.fsdecode(path))) or no_results.has(os.fsdecode(path))
-
-    paths: set[bytes] = set()
-    with suppress(OSError):  # those found until then are named
-        paths.update(path for path, status in walk(root, [b"local"], skips) if status.kind is not Kind.DIRECTORY)
-    return tuple(sorted(paths.difference(baseline.other_uploads)))
 
 
 def unreadable_files(root: Path, files: tree.Listing) -> set[bytes]:

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from orch.model.errors import BadRequest, Forbidden, NotFound
 from orch.sdk.client import api
 from orch.sdk.client.sync_client import Client
-from orch.task.left_out import CODE, HOME
+from orch.task.layout import CODE, HOME, LOCAL
 
 VARIABLE_NAME: Final = re.compile(r"\w[\w.-]*", re.ASCII)
 """The names that a reference to a secret can hold."""
@@ -56,17 +56,25 @@ def is_in_home(given: str | Path) -> bool:
     return Path(given).parts[:1] == ("~",)
 
 
+def _is_above(root: Path, path: Path) -> bool:
+    """Whether a relative path goes up to the parent of the upload, and names something else there."""
+    parts = Path(os.path.normpath(path)).parts
+    return len(parts) > 1 and parts[0] == ".." and parts[1] not in ("..", root.name)
+
+
 def scratch_path(root: Path, given: str | Path) -> str:
     """The path from the task directory. Raises: BadRequest."""
     if not os.fspath(given):
         raise BadRequest("a scratch path is empty: name a file or a directory, such as tmp/")
     top, path = (HOME, Path(*Path(given).parts[1:])) if is_in_home(given) else (CODE, Path(given))
+    if top == CODE and _is_above(root, path):
+        top, path = LOCAL, Path(*Path(os.path.normpath(path)).parts[1:])
     try:
         name = inside(root, path, "the scratch path")
     except BadRequest:
         raise BadRequest(
-            f"the scratch path {given} is outside the run's working directory and home, and only those are stored. "
-            "For the run's home, quote the path, as in '~/tmp'"
+            f"the scratch path {given} is outside the run's working directory, its parent and the home, "
+            "and only those are stored. For the run's home, quote the path, as in '~/tmp'"
         ) from None
     if _is_pattern(root, name):
         raise BadRequest(f"the scratch path {given} is a pattern: name each file, or a directory")

@@ -31,6 +31,7 @@ from orch.sdk.launch.uploads import libraries, upload_index
 from orch.sdk.launch.uploads.project_files import Stamp, Tree, stamp_of
 from orch.task import entry as task_entry
 from orch.task import repository
+from orch.task.layout import OWN
 
 TRIES: Final = 3
 MODE_BITS: Final = 0o755 if WINDOWS else 0o777
@@ -111,7 +112,7 @@ class Upload:
 
     def _directories_and_links(self) -> Collection[Entry]:
         root = self._tree.root
-        implied = {"code", *(parent for name in self._files for parent in parents(name))}
+        implied = {"code", OWN, *(parent for name in self._files for parent in parents(name))}
         entries = [Entry(os.fsencode(f"local/{name}"), Kind.DIRECTORY, 0o755, time.time_ns()) for name in implied]
         for name in self._tree.directories:
             status = os.stat(f"{root}/{name}")

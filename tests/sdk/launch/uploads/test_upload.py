@@ -125,9 +125,9 @@ def test_a_long_upload_shows_its_progress(tmp_path, opened, monkeypatch, capsys,
 
 def test_the_objects_of_a_repository_are_stored_once_although_the_other_files_change(tmp_path):
     def packs(index, stdin):
-        files = {"repository/objects/pack": b"objects", "repository/index": index, "stdin": stdin}
+        files = {".orch/repository/objects/pack": b"objects", ".orch/repository/index": index, "stdin": stdin}
         entries = uploaded(survey(tmp_path), Chunks(), files, b"local/")
-        return [entries[name].chunks for name in ("repository/objects/pack", "repository/index")]
+        return [entries[name].chunks for name in (".orch/repository/objects/pack", ".orch/repository/index")]
 
     first = packs(b"index", b"rows")
     assert packs(b"index", b"other rows") == first and packs(b"other index", b"rows")[0] == first[0]
