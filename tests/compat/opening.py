@@ -11,6 +11,7 @@ import pytest
 import orch
 from orch.actors.wiring.duties import OPTIONAL, serve_endpoints, start_duties
 from orch.drivers.processes.python_interpreters import find_interpreters
+from orch.model.levels import FORMAT_VERSION
 from orch.model.options.drivers import PYTHON_INTERPRETERS
 from orch.server.api.http.server import serve
 from tests.support.cluster import LocalCluster, _listens, until
@@ -93,6 +94,13 @@ def opened(fixtures, directory, options):
         loop.call_soon_threadsafe(loop.stop)
         thread.join()
         loop.close()
+
+
+def finalize(client):
+    (old_node,) = client.get("/v1/nodes").data
+    client.put(f"/v1/node/{old_node['ID']}/purge")
+    client.put("/v1/operator/upgrade/finalize")
+    assert client.get("/v1/operator/upgrade/status").data["Level"] == FORMAT_VERSION
 
 
 def stdout_of(upgraded, directory, *words):

@@ -10,9 +10,17 @@ from orch.cli.commands.shell import ATTACH, EXITED, READY
 from orch.common.run_data.transfer import read_files
 from orch.core.run_data.data_trees import tree_entries
 from orch.core.run_data.manifest import chunks_of
-from orch.model.levels import FORMAT_VERSION
 from orch.sdk.launch.downloads.versions import open_chunks, own_manifests
-from tests.compat.opening import OWN_PYTHON, TIMEOUT, WITH_RUN_DATA, opened, python_of, require_python, stdout_of
+from tests.compat.opening import (
+    OWN_PYTHON,
+    TIMEOUT,
+    WITH_RUN_DATA,
+    finalize,
+    opened,
+    python_of,
+    require_python,
+    stdout_of,
+)
 from tests.compat.pin_run_kinds import LARGE_ARGUMENT, LONG_LOG_LINES, OWN_ORCH, SHELL_POOL, images
 from tests.support import serving
 from tests.support.marks import needs_isolation
@@ -40,13 +48,6 @@ def stored(fixtures, tmp_path_factory):
     """A server without nodes."""
     with opened(fixtures, tmp_path_factory.mktemp("stored"), {}) as upgraded:
         yield upgraded
-
-
-def finalize(client):
-    (old_node,) = client.get("/v1/nodes").data
-    client.put(f"/v1/node/{old_node['ID']}/purge")
-    client.put("/v1/operator/upgrade/finalize")
-    assert client.get("/v1/operator/upgrade/status").data["Level"] == FORMAT_VERSION
 
 
 @pytest.fixture(scope="module", params=["before finalize", "after finalize"])
