@@ -54,7 +54,7 @@ def read_job(call: Call, where: str) -> JobFile:
     if call.on("json") or (call.program != "nomad" and _is_of_api(source)):
         for name in filter(call.has, ("var", "var-file")):
             raise Failure(f"Error: a job in API JSON has no input variables: remove -{name}, and edit the file")
-        found = _of_json(source, STDIN if where == "-" else where)
+        found = _of_json(call, source, STDIN if where == "-" else where)
         _with_flags(call, found.job)
         return found
     return _of_hcl(call, source, where)
@@ -88,7 +88,9 @@ def _is_of_api(source: bytes) -> bool:
     return api_document(source) is not None
 
 
-def _of_json(source: bytes, name: str) -> JobFile:
+def _of_json(call: Call, source: bytes, name: str) -> JobFile:
+    from orch.model.spec.unknown_keys import unknown_keys
+
     try:
         document = json.loads(source)
     except (ValueError, RecursionError) as error:
@@ -96,6 +98,8 @@ def _of_json(source: bytes, name: str) -> JobFile:
     job = document.get("Job", document) if isinstance(document, dict) else None
     if not isinstance(job, dict):
         raise Failure(f"Error: {name} does not contain a job: expected a JSON object")
+    if unknown := unknown_keys(document, name):
+        raise Failure(format_problems(call, unknown, name))
     try:
         warnings = tuple(_driver_problems(job, name))
     except AttributeError, TypeError:  # the JSON has the wrong shape, which validation reports with its place

@@ -16,5 +16,6 @@ when the job came from a file.
 - `diffs/`     compares two jobs
 - `tasks/`     a task's environment, interpolation and artifact sources
 
-`load.py` does every step for a job file, and `read_json.py` decodes the API's JSON. Import each name from its module.
+`load.py` does every step for a job file, and `read_json.py` decodes the API's JSON, in which a user's file
+may have no key that `unknown_keys.py` finds. Import each name from its module.
 """

@@ -19,6 +19,7 @@ from orch.model.spec.intake.prepare import from_api_json, prepare_job
 from orch.model.spec.intake.server import to_job
 from orch.model.spec.intake.settings import ANY_CLUSTER, ServerSettings
 from orch.model.spec.intake.submission import API_VARIABLES
+from orch.model.spec.unknown_keys import unknown_keys
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +62,9 @@ def written_job(
         parsed = parse_file(raw, filename, inputs, host)
         if parsed.job is None or not parsed.is_valid:
             raise JobFileError(tuple(one for one in all_problems(parsed, filename) if not one.is_warning))
-        document = parsed.job
+        return parsed.job
+    if unknown := unknown_keys(json.loads(raw), filename):
+        raise JobFileError(unknown)
     return document
 
 
