@@ -27,8 +27,8 @@ def check_state(world: World) -> None:
     plain.is_busy = False
     plain.catch_up()
     plain.settle()
-    _evaluate_sysbatch(plain)
     _check_losses(plain)
+    _evaluate_sysbatch(plain)
     if _awaits_system_retry(plain):  # any evaluation ends that delay, so both copies start after such an evaluation
         _heal_alone(plain.copy())
         plain.evaluate(JOBS)
@@ -74,7 +74,7 @@ def _check_losses(world: World) -> None:
 
 
 def _evaluate_sysbatch(world: World) -> None:
-    """No change of a node evaluates a sysbatch job, so the guarantees hold from its next evaluation on."""
+    """A node that joins does not evaluate a sysbatch job, so the guarantees hold from its next evaluation on."""
     if world.scope.kind == "sysbatch":
         world.evaluate(JOBS)
 

@@ -172,13 +172,18 @@ def test_lower_count_revives_a_release_that_lacked_capacity() -> None:
     check(APART, "submit resized, wait, wait, scale 2, tick", "good-1 good-1", "successful")
 
 
-@pytest.mark.parametrize("disconnect", [(), WAITS])
-def test_missed_heartbeats_neither_repeat_a_sysbatch_job_nor_spread_it(disconnect: tuple) -> None:
-    world = run(Scope(kind="sysbatch", count=1, disconnect=disconnect), "join")
-    before = {alloc.id for alloc in world.allocs()}
-    world.unreachable.add(world.node_ids[0])
-    play(world, "wait", "wait", "reconnect 1", "tick")
-    assert {alloc.id for alloc in world.allocs()} == {alloc.id for alloc in world.running()} == before
+@pytest.mark.parametrize(("disconnect", "away", "back"), [((), "lost", "lost"), (WAITS, "unknown", "running")])
+def test_a_sysbatch_allocation_shows_the_loss_of_its_node(disconnect: tuple, away: str, back: str) -> None:
+    world = run(Scope(kind="sysbatch", count=1, nodes=1, disconnect=disconnect), "tick")
+    play(world, "disconnect 1" if disconnect else "down 1")
+    assert [alloc.client_status for alloc in world.allocs()] == [away]
+    play(world, "reconnect 1", "tick")
+    assert [alloc.client_status for alloc in world.allocs()] == [back]
+
+
+def test_other_changes_of_nodes_do_not_spread_a_sysbatch_job() -> None:
+    world = run(Scope(kind="sysbatch", count=1, nodes=1), "tick, join, drain 1, finish a[0], down 1, tick")
+    assert [alloc.node_name for alloc in world.allocs()] == ["fake-1"]
 
 
 @pytest.mark.parametrize(

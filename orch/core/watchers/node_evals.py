@@ -71,12 +71,13 @@ def evaluate_system_deployments(snapshot: Snapshot, node: Node, *, now: int, ids
 def node_evals(snapshot: Snapshot, node: Node, *, now: int, ids: Ids) -> Iterator[Evaluation]:
     """One evaluation for every job that this node affects (R-753).
 
-    These are the jobs with non-terminal allocations on the node, and the system jobs that target it.
+    These are the jobs with non-terminal allocations on the node, and the system jobs that target it. `node` has
+    its status after the change.
     """
     concerned: dict[tuple[str, str], Job] = {}
     for alloc in snapshot.allocs_by_node(node.id):
         job = snapshot.job_of(alloc)
-        if job is not None and _is_open(alloc, job.type):
+        if job is not None and _is_open(alloc, job.type, node):
             concerned[job.namespace, job.id] = job
     for job in snapshot.system_jobs():
         if _reaches(job, node):
@@ -85,7 +86,10 @@ def node_evals(snapshot: Snapshot, node: Node, *, now: int, ids: Ids) -> Iterato
         yield node_eval(job, now=now, ids=ids, node=node)
 
 
-def _is_open(alloc: Allocation, job_type: str) -> bool:
+def _is_open(alloc: Allocation, job_type: str, node: Node) -> bool:
+    if job_type == jobs.SYSBATCH:
+        # An evaluation also starts the job on the nodes that have joined since, so only a lost node asks for one.
+        return node.status in (states.DOWN, states.DISCONNECTED) and not alloc.is_client_terminal
     if job_type == jobs.SERVICE:
         return not (alloc.is_server_terminal and alloc.is_client_terminal)
     return job_type == jobs.BATCH and not alloc.is_client_terminal

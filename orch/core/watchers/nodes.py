@@ -161,7 +161,7 @@ def miss_heartbeats(snapshot: Snapshot, node_ids: Iterable[str], *, now: int, id
         status = states.DISCONNECTED if may_return(snapshot, node, now=now) else states.DOWN
         changes.append(NodeUpdateStatus(node_id=node.id, status=status, updated_at=now // SECOND, node_event=event))
         if status == states.DOWN or changes_capacity(node.status, status):
-            for evaluation in node_evals(snapshot, node, now=now, ids=ids):
+            for evaluation in node_evals(snapshot, replace(node, status=status), now=now, ids=ids):
                 concerned.setdefault((evaluation.namespace, evaluation.job_id), evaluation)
     return (*changes, EvalUpdate(evals=tuple(concerned.values()))) if concerned else tuple(changes)
 
@@ -203,7 +203,7 @@ def _change_status(
     if status != node.status or event is not None:
         changes = (NodeUpdateStatus(node_id=node.id, status=status, updated_at=now // SECOND, node_event=event),)
     matters = status == states.DOWN or changes_capacity(node.status, status)
-    return (*changes, *evaluate_if(matters, snapshot, node, now=now, ids=ids))
+    return (*changes, *evaluate_if(matters, snapshot, replace(node, status=status), now=now, ids=ids))
 
 
 def update_drain(
@@ -305,7 +305,7 @@ def deregister(snapshot: Snapshot, node_ids: Iterable[str], *, now: int, ids: Id
 
     Raises: NotFound.
     """
-    nodes = [_known(snapshot, node_id) for node_id in node_ids]
+    nodes = [replace(_known(snapshot, node_id), status=states.DOWN) for node_id in node_ids]
     concerned = tuple(evaluation for node in nodes for evaluation in node_evals(snapshot, node, now=now, ids=ids))
     change = NodeBatchDeregister(node_ids=tuple(node.id for node in nodes))
     return (change, EvalUpdate(evals=concerned)) if concerned else (change,)
