@@ -15,6 +15,7 @@ from orch.model.jobs.history import ScalingHistory
 from orch.model.jobs.job import Job
 from orch.model.jobs.policies import ReschedulePolicy
 from orch.model.jobs.releases import (
+    count_of,
     differ_only_in_counts,
     differ_only_in_range,
     has_same_content,
@@ -174,7 +175,10 @@ def fail(
 def rollback(snapshot: Snapshot, deployment: Deployment, because: str) -> tuple[Job | None, str]:
     """The version to revert to, if there is one, and the status description with the outcome."""
     versions = snapshot.job_versions(deployment.namespace, deployment.job_id)
-    stable = next((job for job in versions if job.stable and not _retries_rejected(job, versions[0])), None)
+    candidates = [job for job in versions if job.stable and not _retries_rejected(job, versions[0])]
+    for name in deployment.task_groups:
+        candidates = _without_untried(candidates, versions[0], name)
+    stable = next(iter(candidates), None)
     if stable is None:
         return None, f"{because} - no stable job version to auto revert to"
     current = job_of(snapshot, deployment)
@@ -200,6 +204,19 @@ def rollback(snapshot: Snapshot, deployment: Deployment, because: str) -> tuple[
 def _retries_rejected(stable: Job, current: Job) -> bool:
     """Whether a revert to the version would bring back a group's failed content."""
     return not all(has_same_content(stable, current, name) for name in stable.rejected_groups)
+
+
+def _without_untried(candidates: list[Job], current: Job, name: str) -> list[Job]:
+    """The stable versions, without those that have the group's failing content only because its count was 0.
+
+    Such a version became stable through its other groups. It stays if no earlier version has run the group.
+    """
+    if current.endpoint is not None or not count_of(current, name):  # a sleeping endpoint's release has been tried
+        return candidates
+    proven = next((job for job in candidates if count_of(job, name)), None)
+    if proven is None or has_same_content(proven, current, name):
+        return candidates
+    return [job for job in candidates if count_of(job, name) or not has_same_content(job, current, name)]
 
 
 def _with_scaled_range(stable: Job, versions: Sequence[Job]) -> Job:

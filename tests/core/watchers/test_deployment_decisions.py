@@ -250,6 +250,22 @@ def test_outcome_of_a_revert_with(rows, job_version, outcome):
     assert (back is not None) == outcome.startswith("- rolling")
 
 
+def with_db(number, count, code, db="new", **fields):
+    return version(number, group(count=count, code=code), group("db", code=db), **fields)
+
+
+@cases(
+    "first, expected",
+    earlier_content_that_has_run=(with_db(0, 2, "good", "old", stable=True), (2, "good")),
+    no_content_that_has_run=(with_db(0, 0, "good", "old", stable=True), None),
+    same_content_that_has_run=(with_db(0, 2, "bad", "old", stable=True), None),
+)
+def test_a_revert_skips_what_became_stable_at_a_count_of_0(first, expected):
+    state = state_of(first, with_db(1, 0, "bad", stable=True), with_db(2, 2, "bad"), scalings((2, 10**6)))
+    back, _ = rollout.rollback(state, deployment(job_version=2), "Failed")
+    assert (back and back.task_groups[0]) == (expected and with_db(0, *expected).task_groups[0])
+
+
 @cases("namespace, expected", own=("team", FAILED_CAPACITY), of_a_namesake=("default", MISSED_DEADLINE))
 def test_a_deadline_is_excused_by_a_blocked_evaluation_that_is(namespace, expected):
     jobs = (job.changed(namespace="team") for job in releases())
