@@ -19,7 +19,7 @@ from typing import Final, final
 
 from orch.common.platform import handles, users
 from orch.node.fs import mounts
-from orch.node.fs.confined import Confined
+from orch.node.fs.confined import Confined, EscapesDirectory
 
 OPEN: Final = 0o777
 PRIVATE: Final = 0o700
@@ -90,10 +90,15 @@ class AllocDir:
                 mounts.cover_with_memory(f"{self.task(name)}/{directory}", size_mb, device)
 
     def forget_secrets(self, tasks: Iterable[str]) -> None:
-        """Unmount the tmpfs of each task's `secrets` and `private`, where there is one. Idempotent."""
+        """Unmount the tmpfs of each task's `secrets` and `private`, or empty those directories on disk. Idempotent."""
+        files = Confined(self.root, follow=False)
         for name in tasks:
-            for directory in ("secrets", "private"):
-                mounts.unmount(f"{self.root}/{name}/{directory}")
+            for directory in (f"{name}/secrets", f"{name}/private"):
+                mounts.unmount(f"{self.root}/{directory}")
+                # The directory may be gone, or replaced by the task. What stays goes with the allocation's directory.
+                with contextlib.suppress(OSError, EscapesDirectory), files.directory(directory) as opened:
+                    for entry in opened.names():
+                        files.remove(f"{directory}/{entry}")
 
     def destroy(self) -> None:
         """Remove the allocation directory. A volume that is still mounted inside keeps its data."""

@@ -36,5 +36,5 @@ class DirectoryHook(TaskHook):
             _warn_of_secrets_on_disk()
 
     def close(self) -> None:
-        """Unmount the tmpfs."""
+        """Discard the secrets, in memory or on disk."""
         self.context.alloc.directories.forget_secrets([self.context.name])

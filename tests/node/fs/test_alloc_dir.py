@@ -34,6 +34,24 @@ def test_a_symlink_made_by_a_task_does_not_change_the_mode_of_its_target(tmp_pat
     assert outside.stat().st_mode & 0o777 == 0o755
 
 
+def test_secrets_on_disk_end_with_their_allocation(tmp_path: Path) -> None:
+    directories = AllocDir(tmp_path / "alloc")
+    directories.build()
+    directories.build_task("main", ME)
+    for path in ("secrets/token", "secrets/nested/key", "private/lease", "local/result"):
+        directories.files.write(f"main/{path}", "text")
+    directories.forget_secrets(["main", "never-started"])
+    task = directories.task("main")
+    assert [path for path in task.rglob("*") if path.is_file()] == [task / "local/result"]
+
+
+def test_a_symlink_made_by_a_task_deletes_nothing_with_the_secrets(tmp_path: Path) -> None:
+    directories = linked_secrets(tmp_path, Path("local"))
+    directories.files.write("main/local/result", "text")
+    directories.forget_secrets(["main"])
+    assert (directories.task("main") / "local/result").exists()
+
+
 @pytest.mark.slow
 @needs_root
 def test_a_symlink_made_by_a_task_unmounts_nothing_on_the_host(tmp_path: Path) -> None:
