@@ -54,8 +54,7 @@ class ArtifactsHook(TaskHook):
         try:
             self._download(position, record, is_repair=True)
         except SetupFailed as failure:
-            job_type = context.alloc.job.type
-            if failure.event is None or not (job_type == SYSTEM or (job_type == SERVICE and not record.is_known)):
+            if failure.event is None or record.is_known or context.alloc.job.type not in (SERVICE, SYSTEM):
                 raise
             context.note(events.setup(f"The task starts with the files on the node: {failure.event.display_message}"))
             return False

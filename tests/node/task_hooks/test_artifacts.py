@@ -115,7 +115,8 @@ def test_a_reboot_repairs_damaged_files_and_keeps_the_changes_of_the_task(task, 
     batch_job=("batch", False, False),
     service_with_known_damage=("service", True, False),
     service_with_possible_damage=("service", False, True),
-    system_job=("system", True, True),
+    system_job_with_known_damage=("system", True, False),
+    system_job_with_possible_damage=("system", False, True),
 )
 def test_whether_a_task_starts_without_its_repair(task, source, job_type, has_record, starts):
     cut_short(task.start().code / "a")
