@@ -36,6 +36,24 @@ CASES: dict[str, tuple[str, dict[str, Any] | None, list[tuple[str, str]]]] = {
         {"image": "nginx", "pids_limit": "many"},
         [("pids_limit", "\"pids_limit\" must be a whole number, but is 'many'")],
     ),
+    "options of another mount type": (
+        "docker",
+        {"image": "a", "mount": [{"target": "/t", "tmpfs_options": {"size": 1}}]},
+        [("mount", '"mount.tmpfs_options" does not apply to a volume mount: set type = "tmpfs", or remove it')],
+    ),
+    "options of the mount's type": (
+        "docker",
+        {
+            "image": "a",
+            "mounts": [{"type": kind, "target": "/t", "tmpfs_options": {"size": 1}} for kind in ("tmpfs", "${meta.t}")],
+        },
+        [],
+    ),
+    "hosts that are no list": (
+        "podman",
+        {"image": "a", "extra_hosts": 3},
+        [("extra_hosts", '"extra_hosts" must be a list of strings, but is 3')],
+    ),
     "a plugin's": ("firecracker", {"anything": 1}, []),
 }
 
@@ -56,9 +74,14 @@ def test_config_that_a_driver_would_reject_is_an_error(
         ("cni/net", {"port_map": {"http": 80}}, True),
         ("host", {"hostname": "a"}, False),
         ("bridge", {"hostname": "a", "network_mode": "host"}, False),
+        ("bridge", {"extra_hosts": ["a:host-gateway", "b=192.0.2.2", "c:${meta.ip}", "192.0.2.4 d"]}, False),
+        ("host", {"extra_hosts": ["a:host-gateway"]}, False),
+        ("cni/net", {"extra_hosts": ["a:host-gateway"]}, True),
+        ("bridge", {"extra_hosts": ["db"]}, True),
+        ("host", {"extra_hosts": ["db:other-name"]}, True),
     ],
 )
-def test_a_key_that_the_groups_network_would_override(mode: str, config: dict[str, Any], is_rejected: bool) -> None:
+def test_a_key_without_an_effect_in_the_groups_network(mode: str, config: dict[str, Any], is_rejected: bool) -> None:
     group = {"Networks": [{"Mode": mode}], "Tasks": [{"Driver": "docker", "Config": {"image": "a", **config}}]}
     assert [problem.is_warning for problem in config_problems({"TaskGroups": [group]})] == [False] * is_rejected
 

@@ -12,9 +12,10 @@ from pathlib import Path
 import pytest
 
 from orch.common.interfaces import LogFiles, NetworkSpec, TaskConfig
-from orch.drivers.containers.mounts import container_mounts, ignored_options
+from orch.drivers.containers.mounts import container_mounts
 from orch.drivers.containers.network import ignored_keys, with_own_files
 from orch.drivers.containers.policy import ContainerPolicy
+from orch.model.errors import DriverError
 from orch.model.jobs.resources import DNSConfig
 from orch.node.networking.resolv import Resolver, host_resolver
 from tests.support.marks import needs_isolation
@@ -47,16 +48,16 @@ def container(config: dict[str, object], network: NetworkSpec) -> TaskConfig:
     return TaskConfig(id="a.t", alloc_id="a", task_name="t", alloc_dir="/a", logs=logs, config=config, network=network)
 
 
-def test_each_extra_host_becomes_an_address_or_an_event(tmp_path: Path) -> None:
+def test_each_extra_host_becomes_an_address_or_fails_the_start(tmp_path: Path) -> None:
     hosts = tmp_path / "hosts"
     hosts.write_text("127.0.0.1 localhost\n")
     entries = ["a:host-gateway", "b=192.0.2.2", "c:[fd00::3]", "d:fd00::4"]
     task = with_own_files(container({"extra_hosts": entries}, NetworkSpec(hosts_file=str(hosts), gateway="192.0.2.1")))
     lines = Path(task.network.hosts_file).read_text().splitlines()
     assert lines[1:] == ["192.0.2.1 a", "192.0.2.2 b", "fd00::3 c", "fd00::4 d"]
-    for entry in ("a:host-gateway", "a:b", "a"):
-        (message,) = ignored_keys(container({"extra_hosts": [entry]}, NetworkSpec(hosts_file=str(hosts))))
-        assert message.startswith(f'extra_hosts: "{entry}" has no effect')
+    for entry in ("a:host-gateway", "a:b", "a", ":192.0.2.2"):
+        with pytest.raises(DriverError, match=f'"extra_hosts" has "{entry}"'):
+            with_own_files(container({"extra_hosts": [entry]}, NetworkSpec(hosts_file=str(hosts))))
 
 
 def test_only_a_dns_block_makes_a_name_file_read_only() -> None:
@@ -68,11 +69,6 @@ def test_only_a_dns_block_makes_a_name_file_read_only() -> None:
         task = container(config, NetworkSpec(hosts_file="/h", resolv_file="/r", dns=dns))
         binds = container_mounts(task, ContainerPolicy.of({}, "docker"))["Binds"]
         assert [bind for bind in binds if bind.endswith(":ro")] == expected
-
-
-def test_options_of_another_mount_type_are_reported() -> None:
-    task = container({"mount": [{"target": "/t", "tmpfs_options": {"size": 1}}]}, NetworkSpec())
-    assert list(ignored_options(task)) == ['tmpfs_options has no effect on the volume mount at "/t"']
 
 
 @pytest.mark.slow

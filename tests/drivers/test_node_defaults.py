@@ -52,12 +52,10 @@ def test_podman_has_its_own_defaults(run: Containers) -> None:  # noqa: F811
 
 
 @only("podman")
-def test_a_memory_reservation_is_applied_or_reported(run: Containers) -> None:  # noqa: F811
-    running, events = run.start({"memory_reservation": "20m"}), list[str]()
-    run.driver.destroy_task(running.handle)
-    running.handle = run.driver.start_telling(running.task, events.append, threading.Event())
+def test_a_memory_reservation_is_applied_unless_the_node_says_so(run: Containers) -> None:  # noqa: F811
+    running = run.start({"memory_reservation": "20m"})
     (limit,) = run.inside(running, in_cgroup("memory.low", "memory/memory.soft_limit_in_bytes"))
-    assert (limit == str(20 << 20)) != any("memory_reservation has no effect" in one for one in events)
+    assert (limit == str(20 << 20)) != ("driver.podman.memory_reservation" in run.driver.fingerprint().attributes)
 
 
 def test_tls_verifies_both_sides(supervisors: Supervisors, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

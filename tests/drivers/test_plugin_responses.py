@@ -6,7 +6,16 @@ from unittest.mock import MagicMock
 import grpc
 import pytest
 
-from orch.common.interfaces import ExitResult, LogFiles, Mount, NetworkSpec, TaskConfig, TaskHandle, TaskStatus
+from orch.common.interfaces import (
+    DriverNetwork,
+    ExitResult,
+    LogFiles,
+    Mount,
+    NetworkSpec,
+    TaskConfig,
+    TaskHandle,
+    TaskStatus,
+)
 from orch.drivers.plugin import schema
 from orch.drivers.plugin.driver import PluginDriver
 from orch.drivers.plugin.load import load_plugins
@@ -173,3 +182,10 @@ def test_a_plugin_gets_the_arguments_of_its(tmp_path, monkeypatch, options, args
 
 def test_a_missing_directory_has_no_plugins(tmp_path):
     assert load_plugins(tmp_path / "missing", None, tmp_path / "output") == ((), ())
+
+
+def test_a_task_has_the_address_that_its_plugin_reports(driver_of):
+    own = {"addr": "192.0.2.7", "auto_advertise": True, "port_map": {"http": 80}}
+    expected = DriverNetwork(ip="192.0.2.7", auto_advertise=True, port_map={"http": 80})
+    assert start(driver_of(StartTask={"network_override": own})).network == expected
+    assert start(driver_of()).network is None

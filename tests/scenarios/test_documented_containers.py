@@ -93,6 +93,8 @@ INSPECTED: Final[dict[tuple[str, str], tuple[str, str, Any]]] = {
     ("podman", "cpu_period"): ("cpu_hard_limit = true\ncpu_cfs_period = 1000000", "HostConfig/CpuPeriod", 1000000),
 }
 """A task's `config`, a path in what the daemon reports about the container, and the value there."""
+ANY_KERNEL = block("constraint", attribute="${attr.driver.podman.memory_reservation}", operator="!=", value="any")
+"""Replaces the implied constraint, since these tests read the daemon's settings and not the kernel's."""
 
 
 def daemon(driver: str = "docker") -> closing[APIClient]:
@@ -102,7 +104,7 @@ def daemon(driver: str = "docker") -> closing[APIClient]:
 def submit(run: Run, config: str = "", *, driver: str = "docker", image: str = IMAGE, script: str = FOREVER) -> None:
     config = block("config", config, image=image, args=["sh", "-c", script])
     main = block('task "main"', config, block("resources", cpu=2000, memory=64), driver=driver)
-    run.group("batch", NO_RETRY, PORT, main)
+    run.group("batch", NO_RETRY, PORT, ANY_KERNEL, main)
 
 
 def check_inspected(driver: str, config: str, path: str, expected: Any, run: Run) -> None:

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import cache
+from pathlib import Path
 from typing import Any
+from uuid import uuid4
 
+from orch.model.util.sizes import MIB
 from orch.node.processes import cgroups
-from orch.node.supervisor.kill import read_control
 
 
 def uses_host_systemd(info: Mapping[str, Any]) -> bool:
@@ -14,10 +17,17 @@ def uses_host_systemd(info: Mapping[str, Any]) -> bool:
     return info.get("CgroupDriver") == "systemd" and "name=rootless" not in (info.get("SecurityOptions") or ())
 
 
-def lacks_soft_limit(pid: int) -> bool:
-    """Some kernels accept a soft limit on cgroup v1, and keep the default, which is close to 2**63."""
-    group = cgroups.group_of(pid, "memory")
-    try:
-        return bool(group) and int(read_control(f"{group}/memory.soft_limit_in_bytes")) > 1 << 62
-    except OSError:  # cgroup v2, or the container has exited
+@cache
+def ignores_soft_limits() -> bool:
+    """Whether the kernel accepts a soft memory limit on cgroup v1, and keeps the default. False if that is unknown."""
+    if cgroups.version() != "v1":
         return False
+    groups: tuple[str, ...] = ()
+    try:
+        groups = cgroups.create(f"probe-{uuid4()}", limits=cgroups.Limits(reservation=MIB))
+        limits = [Path(group, "memory.soft_limit_in_bytes") for group in groups]
+        return any(int(limit.read_text()) != MIB for limit in limits if limit.exists())
+    except OSError:
+        return False
+    finally:
+        cgroups.remove(groups)

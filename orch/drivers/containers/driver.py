@@ -23,12 +23,12 @@ from docker.utils import version_gte
 from orch.common.interfaces import ExecResult, ExecSession, Sandbox, TaskConfig, TaskHandle, TaskStatus, TaskUsage
 from orch.common.platform import WINDOWS
 from orch.drivers.containers.api import CreateRequest, HostConfig
-from orch.drivers.containers.cgroups import lacks_soft_limit, uses_host_systemd
+from orch.drivers.containers.cgroups import uses_host_systemd
 from orch.drivers.containers.client import DaemonClient
 from orch.drivers.containers.disk import ContainerDisk, open_disk
 from orch.drivers.containers.files_limit import add_open_files, has_few_files
 from orch.drivers.containers.images import Images, explain, image_name
-from orch.drivers.containers.mounts import ignored_options, pin_read_only_binds, pin_sources
+from orch.drivers.containers.mounts import pin_read_only_binds, pin_sources
 from orch.drivers.containers.network import driver_network, ignored_keys, with_own_files
 from orch.drivers.containers.options import READABLE_LOGS, ContainerPolicy, container_request
 from orch.drivers.containers.pause import IMAGE, PROGRAM, pause_archive
@@ -180,7 +180,7 @@ class ContainerDriver(WatchedDriver):
         with contextlib.suppress(APIError, requests.RequestException, DriverError):  # the start reports an outage
             if self._has_systemd_cgroups:
                 request["HostConfig"]["CgroupParent"] = cgroups.CONTAINER_PARENT
-        for message in (*ignored_keys(task), *ignored_options(task)):
+        for message in ignored_keys(task):
             tell(message)
         state = {"image": image} | ({} if config.get("cpuset_cpus") else {"cores": list(reserved)})
         unstarted = TaskHandle(driver=self.name, id=task.id, state={**state, "container": name})
@@ -197,8 +197,6 @@ class ContainerDriver(WatchedDriver):
             self._follow(task, container, self._has_log(container, request["HostConfig"]["LogConfig"]["Type"], tell))
             found = self._client.inspect_container(container)
             network = driver_network(task, found.get("NetworkSettings"))
-            if config.get("memory_reservation") and lacks_soft_limit(found["State"]["Pid"]):
-                tell("memory_reservation has no effect: this node's kernel has soft memory limits only on cgroup v2")
         except (APIError, requests.RequestException) as error:
             self.destroy_task(unstarted)
             raise _start_failure(name, error) from None

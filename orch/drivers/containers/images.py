@@ -115,7 +115,8 @@ class Images:
             with self._locked(interrupted, cancellation):
                 self._access.end_pull(interrupted, self._id_of(interrupted), None)
         own_tag = _own_tag(namespace, name)
-        wants_newest = is_true(config.get("force_pull")) or split_image(name)[1] == "latest"
+        is_latest = split_image(name)[1] == "latest"
+        wants_newest = is_true(config.get("force_pull")) or is_latest
         if config.get("load"):
             wants_newest = False
             if image_id := self._load(task, str(config["load"]), cancellation).get(own_tag):
@@ -131,7 +132,9 @@ class Images:
                 return usable
             earlier_id = self._id_of(name) if name in self.removable() else ""
             problem = self._pull_for(task, name, partial(self._pull, name, config, report, cancellation, check_space))
-            if problem and usable and not is_true(config.get("force_pull")):
+            # `latest` moves in its registry, but an image that was built or loaded here may be in no registry.
+            may_be_outdated = is_latest and name in self._pulled.names
+            if problem and usable and not may_be_outdated and not is_true(config.get("force_pull")):
                 report(f"The pull of {name} failed, so the task runs this node's copy, which may be older: {problem}")
                 return usable
             if problem:

@@ -132,16 +132,6 @@ def _mount(mount: MountConfig, task: TaskConfig, policy: ContainerPolicy) -> Dae
     return made | {"Source": source}
 
 
-def ignored_options(task: TaskConfig) -> Iterator[str]:
-    """Task event messages for the options of a `mount` block that belong to another type of mount."""
-    config = config_of(task, ContainerConfig)
-    for mount in (*config.get("mount", ()), *config.get("mounts", ())):
-        kind = mount.get("type") or "volume"
-        for key, value in mount.items():
-            if value and key.endswith("_options") and key != f"{kind}_options":
-                yield f'{key} has no effect on the {kind} mount at "{mount["target"]}"'
-
-
 def pin_sources(host_config: HostConfig, task: TaskConfig, directory: Path) -> HostConfig:
     """`Binds` and `Mounts` with each source that a sibling can change replaced by a pin in `directory`.
 

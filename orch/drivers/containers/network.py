@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from ipaddress import ip_address
 from pathlib import Path
 from typing import Final
 
@@ -11,9 +10,11 @@ from msgspec.structs import replace
 
 from orch.common.interfaces import DriverNetwork, TaskConfig
 from orch.drivers.containers.api import NetworkSettings
+from orch.drivers.containers.extra_hosts import hosts_line
 from orch.drivers.containers.options import joins_sandbox, port_map
 from orch.drivers.containers.schema import ContainerConfig
 from orch.drivers.schema import config_of
+from orch.model.errors import DriverError
 from orch.node.networking.resolv import Resolver
 
 DEFAULT_NETWORKS: Final = ("bridge", "podman", "nat")
@@ -21,10 +22,16 @@ DEFAULT_NETWORKS: Final = ("bridge", "podman", "nat")
 
 
 def with_own_files(task: TaskConfig) -> TaskConfig:
-    """Give the task its own copies of the allocation's `hosts` and `resolv.conf`, where its keys add to them."""
+    """Give the task its own copies of the allocation's `hosts` and `resolv.conf`, where its keys add to them.
+
+    Raises: DriverError.
+    """
     config, network = config_of(task, ContainerConfig), task.network
     if network.hosts_file and config.get("extra_hosts"):
-        lines = [_hosts_line(entry, network.gateway) for entry in config["extra_hosts"]]
+        try:
+            lines = [hosts_line(entry, network.gateway) for entry in config["extra_hosts"]]
+        except ValueError as error:
+            raise DriverError(str(error)) from None
         own = Path(f"{network.hosts_file}.{task.task_name}")
         own.write_text("\n".join([Path(network.hosts_file).read_text().rstrip(), *lines, ""]))
         own.chmod(0o644)
@@ -40,24 +47,8 @@ def with_own_files(task: TaskConfig) -> TaskConfig:
     return replace(task, network=network)
 
 
-def _hosts_line(entry: str, gateway: str) -> str:
-    """An entry of `extra_hosts` as a line of the hosts file; empty if the entry has no address."""
-    name, separator, address = entry.partition("=" if "=" in entry else ":")
-    if not separator:  # already in the file's own form
-        address, _, name = entry.strip().replace("\t", " ").partition(" ")
-    if address == "host-gateway":
-        address = gateway
-    try:
-        return f"{ip_address(address.strip('[] '))} {name}"
-    except ValueError:
-        return ""
-
-
 def ignored_keys(task: TaskConfig) -> Iterator[str]:
     """Task event messages for the keys that have no effect in the allocation's network."""
-    for entry in config_of(task, ContainerConfig).get("extra_hosts", ()):
-        if task.network.hosts_file and not _hosts_line(entry, task.network.gateway):
-            yield f'extra_hosts: "{entry}" has no effect, because it has no IP address here; write name:address'
     if joins_sandbox(task) and task.config.get("hostname"):
         yield "The task's hostname has no effect in the group's network; set hostname in the group's network block"
     if joins_sandbox(task) and task.config.get("port_map"):

@@ -11,6 +11,7 @@ from typing import Any, Final, final
 
 from orch.common.interfaces import TaskConfig
 from orch.drivers.containers.api import CreateRequest, HostConfig, Ulimit
+from orch.drivers.containers.cgroups import ignores_soft_limits
 from orch.drivers.containers.driver import ContainerDriver
 from orch.drivers.containers.options import (
     BINARY_LOGS,
@@ -70,10 +71,13 @@ class PodmanDriver(ContainerDriver):
         )
 
     def facts(self, daemon: Any) -> dict[str, str]:
-        """The version, from a header of the response to a ping."""
+        """The version, from a header of the response to a ping, and what the kernel lacks."""
         response = daemon.get(f"{daemon.base_url}/_ping", timeout=daemon.timeout)
         response.raise_for_status()
-        return {"version": response.headers.get("Libpod-API-Version", ""), "os_type": "linux"}
+        facts = {"version": response.headers.get("Libpod-API-Version", ""), "os_type": "linux"}
+        if ignores_soft_limits():
+            facts["memory_reservation"] = "false"
+        return facts
 
     def _gpu_settings(self, gpus: Sequence[str], runtime: str) -> HostConfig:
         version = self.facts(self._client)["version"]

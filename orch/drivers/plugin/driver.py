@@ -16,6 +16,7 @@ from typing import Any, Final, final
 import grpc  # type: ignore[import-untyped]  # it has no types
 
 from orch.common.interfaces import (  # fmt: skip
+    DriverNetwork,
     ExecResult,
     ExecSession,
     ExitResult,
@@ -111,7 +112,7 @@ class PluginDriver:
             error.recoverable |= isinstance(error, MayPass)
             raise
         packed = base64.b64encode(started.handle.SerializeToString()).decode()
-        return TaskHandle(driver=self.name, id=task.id, state={"handle": packed})
+        return TaskHandle(driver=self.name, id=task.id, state={"handle": packed}, network=_network_of(started))
 
     def _check_network(self, task: TaskConfig) -> None:
         """A driver that cannot join the group's network would run the task on the host's network."""
@@ -283,6 +284,14 @@ class PluginDriver:
         self._check_exec()
         setup = schema.make("ExecInput", setup={"task_id": handle.id, "command": list(command), "tty": tty})
         return PluginSession(self._plugin, setup)
+
+
+def _network_of(started: Any) -> DriverNetwork | None:
+    """The task's address in a network of the plugin, if the response to the start has an address."""
+    own = started.network_override
+    if not own.addr:
+        return None
+    return DriverNetwork(ip=own.addr, auto_advertise=own.auto_advertise, port_map=dict(own.port_map))
 
 
 def _lacking(capabilities: Any) -> Iterator[str]:

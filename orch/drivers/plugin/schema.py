@@ -67,7 +67,8 @@ bool must_create_network=5, int32 mount_configs=6, bool remote_tasks=7, bool dyn
 TaskId: string task_id=1
 RecoverTask: string task_id=1, Handle handle=2
 StartTask: TaskConfig task=1
-Started: int32 result=1, string driver_error_msg=2, Handle handle=3
+Started: int32 result=1, string driver_error_msg=2, Handle handle=3, NetworkOverride network_override=4
+NetworkOverride: %int32 port_map=1, string addr=2, bool auto_advertise=3
 Waited: ExitResult result=1, string err=2
 StopTask: string task_id=1, Moment timeout=2, string signal=3
 DestroyTask: string task_id=1, bool force=2

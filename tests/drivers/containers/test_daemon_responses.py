@@ -9,7 +9,7 @@ from docker.errors import APIError
 
 from orch.common.interfaces import TaskUsage
 from orch.drivers.containers import client, stats
-from orch.drivers.containers.cgroups import lacks_soft_limit, uses_host_systemd
+from orch.drivers.containers.cgroups import ignores_soft_limits, uses_host_systemd
 from orch.model.values import SECOND
 from orch.node.metering.usage import Meter
 from orch.node.processes import cgroups
@@ -85,8 +85,11 @@ def test_whether_the_hosts_systemd_manages_the_cgroups(info, expected):
     assert uses_host_systemd(info) == expected
 
 
-@cases("limit, lacks", ignored=("9223372036854771712", True), applied=("1048576", False), cgroup_v2=(None, False))
-def test_a_soft_limit(tmp_path, monkeypatch, limit, lacks):
-    write(tmp_path, {"memory/memory.soft_limit_in_bytes": limit} if limit else {})
-    monkeypatch.setattr(cgroups, "group_of", lambda pid, controller: f"{tmp_path}/{controller}")
-    assert lacks_soft_limit(7) == lacks
+@cases("limit, lacks", ignored=("9223372036854771712", True), applied=("1048576", False), no_controller=(None, False))
+def test_a_soft_limit_on_cgroup_v1(tmp_path, monkeypatch, limit, lacks):
+    write(tmp_path, {"memory.soft_limit_in_bytes": limit} if limit else {})
+    removed = []
+    monkeypatch.setattr(cgroups, "version", lambda: "v1")
+    monkeypatch.setattr(cgroups, "create", lambda name, limits: (str(tmp_path),))
+    monkeypatch.setattr(cgroups, "remove", removed.extend)
+    assert (ignores_soft_limits.__wrapped__(), removed) == (lacks, [str(tmp_path)])

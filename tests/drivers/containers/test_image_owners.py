@@ -68,7 +68,7 @@ def node(run: Containers, tmp_path: Path) -> Iterator[Node]:  # noqa: F811
 @pytest.mark.slow
 def test_an_image_belongs_to_the_namespace_that_brought_it(node: Node, images: Registry) -> None:  # noqa: F811
     images.login = "user:word"
-    name = images.image.removesuffix(":1")  # `latest` falls back to the node's copy if its pull fails
+    name = images.image.removesuffix(":1")  # `latest` is pulled at every start
     login = [{"username": "user", "password": "word", "server_address": name.partition("/")[0]}]
     private = node.resolve("b", name, auth=login)
     for image, auth in ((name, []), (f"{name}@{images.digest}", []), (name, [{**login[0], "password": "guess"}])):
@@ -79,14 +79,16 @@ def test_an_image_belongs_to_the_namespace_that_brought_it(node: Node, images: R
 
     loaded = node.resolve("a", name, gzip.compress(image_archive("docker-archive", f"{name}:latest", uuid.uuid4().hex)))
     assert node.resolve("a", name) == loaded != private
-    assert node.resolve("b", name) == node.api.inspect_image(name)["Id"] == private
+    assert node.may_name("b", name) and node.api.inspect_image(name)["Id"] == private
     assert not any(node.may_name("b", known) for known in (loaded, *node.api.inspect_image(loaded)["RepoTags"]))
 
     for namespace in "ab":  # a deleted namespace's allocations leave the node
         shutil.rmtree(node.directory / namespace)
     assert not node.may_name("a", loaded) and not node.may_name("b", name)
     images.login = "the registry:is down"
-    assert node.resolve("c", name, auth=login) == private
+    assert node.resolve("c", f"{name}@{images.digest}", auth=login) == private
+    with pytest.raises(DriverError, match="cannot pull"):  # the node's copy of `latest` may be outdated
+        node.resolve("c", name, auth=login)
 
 
 @pytest.mark.slow

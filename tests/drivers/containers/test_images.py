@@ -17,6 +17,7 @@ from orch.drivers.containers import download
 from orch.drivers.containers.client import DaemonClient
 from orch.drivers.containers.images import Images
 from orch.drivers.containers.policy import ContainerPolicy
+from orch.model.errors import DriverError
 from tests.support.ports import refusing_address
 from tests.support.wait import wait_until
 
@@ -147,3 +148,21 @@ def test_unused_images_stay_while_the_disk_has_room_and_the_oldest_go_first():
 )
 def test_a_stated_delay_holds_on_any_disk(options, percent):
     assert ContainerPolicy.of(options, "podman").keep_images_below == percent
+
+
+@pytest.mark.parametrize(
+    ("image", "was_pulled", "starts"), [("app:latest", True, False), ("app:latest", False, True), ("app:1", True, True)]
+)
+def test_whether_the_nodes_copy_runs_after_a_failed_pull(tmp_path, monkeypatch, image, was_pulled, starts):
+    images = Images(None, "unix:///none", remove_delay=None)
+    if was_pulled:
+        images._pulled.note(image)
+        images._overdue[image] = None
+    monkeypatch.setattr(images, "_permitted", lambda name, task: name)
+    monkeypatch.setattr(images, "_pull_for", lambda *_: "the registry is down")
+    arguments = ({"image": image}, str(tmp_path), print, threading.Event())
+    if starts:
+        assert images.provide(*arguments, namespace="a") == image
+    else:
+        with pytest.raises(DriverError, match="the registry is down"):
+            images.provide(*arguments, namespace="a")

@@ -24,6 +24,9 @@ SERVICE_DISCOVERY: Final = Constraint.model_construct(
 ISOLATED_PYTHON: Final = Constraint.model_construct(
     left_target="${attr.driver.python.isolated}", operand="=", right_target="1"
 )
+SOFT_MEMORY_LIMIT: Final = Constraint.model_construct(
+    left_target="${attr.driver.podman.memory_reservation}", operand="!=", right_target="false"
+)
 SERVICE_CHECKS: Final = _at_least("nomad.version", "1.4.0")
 IDENTITY_VERSION: Final = _at_least("nomad.version", "1.7.0-a")
 BRIDGE: Final = tuple(
@@ -46,7 +49,7 @@ def with_constraint(
 
 
 def add_implied_constraints(group: TaskGroup) -> TaskGroup:
-    """Add the constraints implied by the group's use of Vault, services, networks and signals."""
+    """Add the constraints implied by the group's use of Vault, services, networks, signals and soft limits."""
     constraints = group.constraints
     for added, same_attribute in _implied(group):
         constraints = with_constraint(constraints, added, same_attribute=same_attribute)
@@ -95,6 +98,8 @@ def _implied(group: TaskGroup) -> Iterator[tuple[Constraint, bool]]:
             yield Constraint.model_construct(left_target=left, operand="=", right_target=partition), False
     if any(network.mode == "bridge" for network in group.networks):
         yield from ((constraint, True) for constraint in BRIDGE)
+    if any(task.driver == "podman" and (task.config or {}).get("memory_reservation") for task in group.tasks):
+        yield SOFT_MEMORY_LIMIT, True
     for provider in dict.fromkeys(secret.provider for task in group.tasks for secret in task.secrets):
         left = f"${{attr.plugins.secrets.{provider}.version}}"
         yield Constraint.model_construct(left_target=left, operand="is_set", right_target=""), False
