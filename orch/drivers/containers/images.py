@@ -127,13 +127,13 @@ class Images:
             usable = self._id_of(own_tag) if self._access.is_loaded(own_tag) else ""
             if not usable and name in self._overdue:  # the tag may have moved, however long the disk has had room
                 wants_newest = True
+            # `latest` moves in its registry, but an image that was built or loaded here may be in no registry.
+            may_be_outdated = is_latest and not usable and name in self._pulled.names
             usable = usable or self._permitted(name, task)
             if usable and not wants_newest:
                 return usable
             earlier_id = self._id_of(name) if name in self.removable() else ""
             problem = self._pull_for(task, name, partial(self._pull, name, config, report, cancellation, check_space))
-            # `latest` moves in its registry, but an image that was built or loaded here may be in no registry.
-            may_be_outdated = is_latest and name in self._pulled.names
             if problem and usable and not may_be_outdated and not is_true(config.get("force_pull")):
                 report(f"The pull of {name} failed, so the task runs this node's copy, which may be older: {problem}")
                 return usable
