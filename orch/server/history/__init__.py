@@ -7,4 +7,9 @@ the logs. `uploads.py` decides what goes to the archive, and `archived.py` moves
 
 The logs go into the run data store. A read of a garbage-collected job runs the usual routes on the job's final record
 (`server/api/http/history.py`).
+
+The archive is not a part of the run data store, because a migration would be larger than the archive. An import needs
+the archive's reader for as long as an old backup can be restored. Until an upgrade is finalized, the store takes no
+long logs, so the writer would stay too. The store also has only one bucket, which nodes reach directly: an import would
+move an `archive.url` of 30 days to that bucket, or to the disk of every server.
 """
