@@ -98,7 +98,7 @@ def _implied(group: TaskGroup) -> Iterator[tuple[Constraint, bool]]:
             yield Constraint.model_construct(left_target=left, operand="=", right_target=partition), False
     if any(network.mode == "bridge" for network in group.networks):
         yield from ((constraint, True) for constraint in BRIDGE)
-    if any(task.driver == "podman" and (task.config or {}).get("memory_reservation") for task in group.tasks):
+    if any(task.driver == "podman" and task.config.get("memory_reservation") for task in group.tasks):
         yield SOFT_MEMORY_LIMIT, True
     for provider in dict.fromkeys(secret.provider for task in group.tasks for secret in task.secrets):
         left = f"${{attr.plugins.secrets.{provider}.version}}"
