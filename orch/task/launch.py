@@ -99,7 +99,7 @@ def start(plan: Plan, local: str, *, is_run: bool = False) -> int:
 def _processes(plan: Plan, *, is_gang: bool) -> int:
     """How many processes share the task's CPUs."""
     if "slurm" in plan:
-        return plan["slurm"]["tasks"][0]
+        return max(plan["slurm"]["tasks"][0], plan["slurm"]["gpus"])  # a task may start a process for each GPU
     if "command" in plan and not is_gang:
         from .processes.local_workers import count_workers
 

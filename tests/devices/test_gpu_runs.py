@@ -84,6 +84,19 @@ def test_a_run_says_what_it_got_and_has_that_much(hosts, tmp_path):
 
 
 @pytest.mark.slow
+def test_a_slurm_script_has_a_mask_of_its_gpus_and_each_task_a_part(hosts, tmp_path):
+    directives = "#SBATCH -N 2 --ntasks-per-node=2 --gpus-per-task=1 --mem=200M"
+    write(
+        tmp_path, {"job.sh": f"#!/bin/sh\n{directives}\necho $CUDA_VISIBLE_DEVICES\nsrun printenv CUDA_VISIBLE_DEVICES"}
+    )
+    done = cli(hosts, tmp_path, "run", "-cpus=0.5", "job.sh")
+    assert done.returncode == 0, done.stderr
+    whole, *parts = done.stdout.splitlines()
+    assert (len(whole.split(",")), len(parts)) == (2, 4)
+    assert set(whole.split(",")) <= set(parts)
+
+
+@pytest.mark.slow
 def test_a_run_that_waited_says_what_it_got_once_it_is_placed(hosts, tmp_path):
     holder = orch.run_command("sleep", "300", cluster=hosts.cluster, working_dir=tmp_path, nodes=NODES, gpus=8)
     holder.wait("running", 120)

@@ -66,7 +66,11 @@ def test_small_steps_share_the_nodes_and_a_failure_ends_a_step_that_asks_for_tha
 
 @pytest.mark.parametrize(
     ("line", "error"),
-    [("c=module; $c load gcc", "-slurm-ignore module"), ("srun python3 solve.py", "solve.py uses MPI")],
+    [
+        ("c=module; $c load gcc", "-slurm-ignore module"),
+        ("srun python3 solve.py", "solve.py uses MPI"),
+        ("cd $WORK/absent", "line 3 of job.slurm: a run has the directory"),
+    ],
 )
 def test_a_rejected_command_fails_a_script_that_would_go_on(submit, tmp_path, line, error):
     write(tmp_path, {"solve.py": "from mpi4py import MPI"})
@@ -76,8 +80,8 @@ def test_a_rejected_command_fails_a_script_that_would_go_on(submit, tmp_path, li
 
 
 def test_an_ignored_command_does_nothing(submit):
-    flags = ("-slurm-ignore=module", "-slurm-ignore=exclusive")
-    done = submit("-a 1 --exclusive", "set -e; module load gcc; echo went on", *flags)
+    flags = ("-slurm-ignore=module", "-slurm-ignore=exclusive", "-slurm-ignore=activate")
+    done = submit("-a 1 --exclusive", "set -e; module load gcc; . env/bin/activate; echo went on", *flags)
     assert (done.returncode, done.stdout) == (0, "went on\n"), done.stderr
 
 

@@ -1,7 +1,7 @@
 """Runs a Slurm script once, with Slurm's variables and commands, and copies its output to its log files."""
 
 
-# ruff: noqa: PTH100, PTH101, PTH103, PTH109, PTH110, PTH113, PTH118 - paths travel as strings
+# ruff: noqa: PTH100, PTH101, PTH103, PTH109, PTH110, PTH113, PTH118, PTH119 - paths travel as strings
 
 from __future__ import annotations
 
@@ -17,8 +17,10 @@ from collections.abc import Sequence
 
 from .. import environment
 from ..layout import OWN
+from ..left_out import CONVERTED
 from ..processes.children import cannot_start
 from . import peers, shared_files
+from .commands import REJECT
 from .job import BASELINE_FILE, FAILURE_FILE, JOB_FILE, STATE, Job, SlurmPlan, digest, job_variables, pattern_values
 from .options import file_name
 from .tasks import SIGKILL, Emit, Tasks, on_signals, open_log, write_all
@@ -38,7 +40,7 @@ def batch_command(plan: SlurmPlan, command: Sequence[str], local: str) -> list[s
     start = [sys.executable, "-I", "-S", "-c", code]
     os.makedirs(f"{local}/{OWN}/slurm/bin", exist_ok=True)
     absent = [name for name in ("module", "ml", "conda") if not shutil.which(name)]
-    for name in ("srun", "scontrol", "sbatch", *absent):
+    for name in ("srun", "scontrol", "sbatch", REJECT, *absent):
         with open(f"{local}/{OWN}/slurm/bin/{name}", "w") as file:
             file.write(f'#!/bin/sh\nexec {shlex.join(start)} {name} "$@"\n')
         os.chmod(file.name, 0o755)
@@ -46,7 +48,31 @@ def batch_command(plan: SlurmPlan, command: Sequence[str], local: str) -> list[s
         json.dump(plan, file)
     os.environ["PATH"] = f"{local}/{OWN}/slurm/bin{os.pathsep}{os.environ['PATH']}"
     choose_interface()
-    return [*start, "batch", os.path.abspath(command[0]), *command[1:]]
+    if plan["gpus"]:  # an isolated task sees only its own GPUs and needs no mask, but scripts count them in the mask
+        os.environ.setdefault("CUDA_VISIBLE_DEVICES", ",".join(map(str, range(plan["gpus"]))))
+    program, *arguments = _with_edited_script(plan, command, local)
+    return [*start, "batch", os.path.abspath(program), *arguments]
+
+
+def _with_edited_script(plan: SlurmPlan, command: Sequence[str], local: str) -> list[str]:
+    """The copy is beside the script, where `$0` finds the same neighbours, and is none of the run's outputs."""
+    words = list(command)
+    if not plan["edits"]:
+        return words
+    names = (plan["script"], CONVERTED + plan["script"])
+    at = next(at for at, word in enumerate(words) if os.path.basename(word) in names and os.path.isfile(word))
+    with open(words[at], "rb") as source:
+        lines = source.read().splitlines()
+    for number, text in plan["edits"]:
+        lines[number - 1] = text.encode()
+    directory = os.path.realpath(os.path.split(words[at])[0])
+    if not f"{directory}/".startswith(f"{shared_files.top()}/"):  # a file of the node
+        directory = f"{local}/{OWN}/slurm"
+    words[at] = f"{directory}/{names[1]}"
+    with open(words[at], "wb") as target:
+        target.write(b"\n".join([*lines, b""]))
+    os.chmod(words[at], 0o755)
+    return words
 
 
 def _login_variables(command: Sequence[str], state: str) -> dict[str, str]:
@@ -73,7 +99,10 @@ def run_batch(command: Sequence[str]) -> int:
         return peers.Member(own, plan["gpus"]).serve(rank)
     certificate = peers.own_certificate(0) if count > 1 else None
     nodes = peers.find_nodes(count)
-    holds = [peers.connect(node, certificate, None) for node in nodes[1:]] if certificate else []
+    try:
+        holds = [peers.connect(node, certificate, None) for node in nodes[1:]] if certificate else []
+    except OSError as error:
+        sys.exit(str(error))
     status = os.fstat(0)
     job: Job = {
         "plan": plan,

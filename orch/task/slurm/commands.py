@@ -23,6 +23,19 @@ NO_ACTIVATION = (
     "that environment is not in the run. Give the run its packages with -requirements, which also takes an "
     "environment.yml, or with -project or -image, and pass -slurm-ignore activate"
 )
+NO_DIRECTORY = (
+    "a run has the directory from which you submit it, and none of the site's. Use a relative path, mount the data "
+    "with -volume, or, if the nodes have that directory or the script does not need it, pass -slurm-ignore cd"
+)
+NO_FILE = (
+    "a run has none of the site's files, so the script would go on without those settings. Move the file into the "
+    "directory from which you submit, or, if the nodes have the file or the script does not need it, pass "
+    "-slurm-ignore source"
+)
+NEEDS = {"module": NO_MODULES, "activate": NO_ACTIVATION, "source": NO_FILE, "cd": NO_DIRECTORY}
+"""What a script may expect of its site, by the name for `-slurm-ignore`."""
+REJECT = "orch-reject"
+"""Takes a key of `NEEDS` and a line's number. The submitter puts this command into the script."""
 LOADING = ("load", "add", "swap", "switch", "restore")
 """The subcommands of `module` that provide software."""
 KILL_SECONDS = 2.0
@@ -44,7 +57,7 @@ def main() -> int:
         return _run(name, words, job)
     except (Unsupported, OSError) as error:
         with open(f"{state}/{FAILURE_FILE}", "a") as failure:
-            failure.write(f"{name}: {error}\n")
+            failure.write(f"{error}\n" if name == REJECT else f"{name}: {error}\n")
         time.sleep(KILL_SECONDS)  # the script is killed before it can start its next command
         return 1
 
@@ -55,6 +68,8 @@ def _run(name: str, words: Sequence[str], job: Job) -> int:
         from .srun import srun
 
         return srun(words, job)
+    if name == REJECT:
+        raise Unsupported(f"line {words[1]} of {job['plan']['script']}: {NEEDS[words[0]]}")
     if name == "scontrol":
         return _scontrol(words, job)
     if name == "sbatch" and name not in ignored:

@@ -40,6 +40,10 @@ class SlurmPlan(TypedDict):
     """The patterns of the files for stdout and stderr; empty for no file."""
     appends: bool
     ignored: list[str]
+    script: str
+    """The name of the script's file."""
+    edits: list[tuple[int, str]]
+    """The number and the text of each line that the task replaces."""
 
 
 class Node(TypedDict):

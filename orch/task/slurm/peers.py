@@ -128,7 +128,13 @@ def own_certificate(rank: int) -> CertificateFiles:
 def connect(node: Node, certificate: CertificateFiles, request: Request | None) -> Channel:
     """Without a request, the member lives for as long as the connection. Raises: OSError."""
     context = context_of(certificate, is_server=False)
-    connection = socket.create_connection((node["address"], node["port"]), CONNECT_SECONDS)
+    try:
+        connection = socket.create_connection((node["address"], node["port"]), CONNECT_SECONDS)
+    except OSError as error:
+        raise OSError(
+            f"cannot reach the job's node at {node['address']}, port {node['port']}: {error}. Nodes must reach each "
+            "other on any port, at the address that the node option network_interface chooses"
+        ) from None
     channel = Channel(TlsStream(connection, context, node["address"]))
     channel.send_document(request)
     return channel

@@ -41,12 +41,12 @@ def is_shell_script(name: str, text: str) -> bool:
     return not name.endswith(".py") and not re.match(r"#!.*\b(python|perl|Rscript|julia)", text)
 
 
-def script_text(path: Path) -> str:
+def script_text(path: Path, limit: int = SCRIPT_BYTES) -> str:
     """Empty for what is no file, or is a compiled program."""
     with suppress(OSError, ValueError):
         if path.is_file():  # reading a pipe would take the program's input
             with path.open("rb") as file:
-                data = file.read(SCRIPT_BYTES)
+                data = file.read(limit)
             try:
                 text = decode_text(data, path)
             except NotText:  # a shell reads bytes, and does not mind a comment in another encoding

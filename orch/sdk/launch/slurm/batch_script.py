@@ -9,6 +9,7 @@ import re
 import secrets
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from itertools import pairwise
 from pathlib import Path
 from typing import Any, Final, NamedTuple, cast
 
@@ -17,11 +18,28 @@ from orch.model.spec.python.run_settings import ProgramSettings
 from orch.sdk.launch.settings.array_items import parse_range
 from orch.sdk.launch.settings.run_checks import check_settings
 from orch.sdk.launch.settings.run_names import MAX_NAME_LENGTH
-from orch.sdk.launch.settings.shell_commands import is_shell_script, script_of, script_text
+from orch.sdk.launch.settings.shell_commands import (
+    is_code_flag,
+    is_shell_script,
+    script_of,
+    script_text,
+    simple_commands,
+)
 from orch.sdk.launch.slurm import script_body
-from orch.sdk.launch.slurm.directives import MARK, OF_THE_SITE, WITHOUT_COUNTERPART, BadLine, Header, read_header
+from orch.sdk.launch.slurm.directives import (
+    MARK,
+    OF_THE_SITE,
+    WITHOUT_COUNTERPART,
+    BadLine,
+    Header,
+    first_command,
+    lines_of,
+    read_header,
+)
 from orch.sdk.launch.slurm.resources import Directives, resources_of
+from orch.sdk.launch.slurm.script_edits import edited_lines
 from orch.sdk.launch.slurm.values import seconds_of, signal_of
+from orch.task.pasting import shell_word
 from orch.task.slurm.job import SlurmPlan, pattern_values
 from orch.task.slurm.options import Unsupported, file_name
 
@@ -31,6 +49,9 @@ KILL_WAIT_SECONDS: Final = 30
 """Slurm's default between SIGTERM and SIGKILL."""
 MAX_NAMED_LOGS: Final = 200
 """The most log files of an array that are outputs by name, for want of a directory."""
+HEADER_BYTES: Final = 32 << 10
+"""How much of a command's other files is searched for directives."""
+_ONLY_READERS: Final = ("cat", "cp", "diff", "echo", "grep", "head", "ls", "sed", "shellcheck", "tail", "wc")
 _HARMLESS: Final = {"begin": ("now",), "gpu-bind": ("none", "closest"), "distribution": ("block", "block:block")}
 """The values that mean what orch does anyway."""
 
@@ -61,6 +82,7 @@ def with_directives(settings: ProgramSettings, words: Sequence[str]) -> Program:
     try:
         header = read_header(text, ignored)
         if not _is_batch_script(text, header, is_shell=is_shell):
+            _check_not_wrapped(words, here)
             if ignored:
                 raise TypeError(f"slurm_ignore applies only to a script with {MARK} lines")
             return unchanged
@@ -69,6 +91,22 @@ def with_directives(settings: ProgramSettings, words: Sequence[str]) -> Program:
     except Unsupported as error:
         problems = "".join(f"\n  {problem}" for problem in str(error).splitlines())
         raise BadRequest(f"cannot run {script} as Slurm would:{problems}") from None
+
+
+def _check_not_wrapped(words: Sequence[str], here: Path) -> None:
+    """Any program may start its argument, as `time`, `uv run` and `sh -c` do. Raises: BadRequest."""
+    commands = [list(map(str, words))]
+    for previous, word in pairwise(["", *commands[0]]):
+        if len(words) == 1 or is_code_flag(previous):
+            commands += [command for _, command in simple_commands(word)]
+    for command in commands:
+        for word in () if Path(command[0]).name in _ONLY_READERS else command:
+            lines = lines_of(script_text(here / word, HEADER_BYTES))
+            if any(line.startswith(MARK) for line in lines[: first_command(lines)]):
+                raise BadRequest(
+                    f"{word} has {MARK} lines, which apply only if the run starts that script itself: submit it as "
+                    f"`orch run {shell_word(word)}`, or pass -slurm-ignore all to run this command without them"
+                )
 
 
 def _is_batch_script(text: str, header: Header, *, is_shell: bool) -> bool:
@@ -101,6 +139,8 @@ class _Translation:
             "logs": ["", ""],
             "appends": self._directives.read("open-mode", str.lower, "").startswith("a"),
             "ignored": sorted(ignored),
+            "script": name,
+            "edits": [],
         }
 
     def program(self, body: str) -> Program:
@@ -120,6 +160,7 @@ class _Translation:
         problems += script_body.problems_of(body, self._ignored, has_own_software=has_own_software)
         if problems:
             raise Unsupported("\n".join(map(str, problems)))
+        self._plan["edits"] = edited_lines(body, self._ignored)
         if notice := self._notice():
             log.warning("%s", notice)
         if name := self._directives.read("job-name", str.strip, ""):

@@ -6,6 +6,7 @@ Slurm counts some resources for the job, the task, the CPU or the GPU. A run has
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Callable, Mapping
 from typing import Any, Final, NamedTuple
 
@@ -18,6 +19,8 @@ _TASK_COUNTS: Final = ("ntasks", "ntasks-per-node", "ntasks-per-gpu")
 _MEMORY: Final = ("mem", "mem-per-cpu", "mem-per-gpu")
 _REPEATED: Final = ("gpus", "gpus-per-node", "gpus-per-task", "ntasks-per-gpu", "cpus-per-gpu")
 """Slurm repeats each of these in a variable."""
+_SHORT_SIZE: Final = re.compile(r"(?<=[-_]\d\d)[gG]$")
+"""Sites write `a100-80g` for a card whose own name has `80GB`."""
 
 
 class Directives:
@@ -69,7 +72,7 @@ def resources_of(directives: Directives, given: Mapping[str, Any]) -> Resources:
     elif gpus:
         settings["gpus"] = gpus
     if model and gpus:
-        settings["gpu_model"] = model
+        settings["gpu_model"] = _SHORT_SIZE.sub("gb", model)
     if (per_gpu := directives.read("ntasks-per-gpu", count_of, 0)) and not total and not per_node:
         tasks = [max(per_gpu * gpus, 1)] * nodes
     per_task = gpus // tasks[0] if "gpus-per-task" in directives or per_gpu == 1 else 0

@@ -30,6 +30,7 @@ def read(tmp_path, monkeypatch):
     ),
     an_array=("-a 0-3%2 --gres=gpu:2 -t 5", {}, {"array": "0-3%2", "gpus": 2, "timeout": "300s"}, [1]),
     a_model=("--gres=gpu:a100", {}, {"gpus": 1, "gpu_model": "a100"}, [1]),
+    a_models_size=("--gres=gpu:a100-80g:2", {}, {"gpus": 2, "gpu_model": "a100-80gb"}, [1]),
     gpus_of_the_job=("-N 2 -G 8 --mem-per-gpu=1G", {}, {"nodes": 2, "gpus": 4, "memory": 4096}, [1, 1]),
     per_task=("-n 8 --ntasks-per-node=4 -c 2 --gpus-per-task=1", {}, {"nodes": 2, "gpus": 4, "cpus": 8}, [4, 4]),
     uneven_tasks=("-N 2-4 -n 5 --mem-per-cpu=100", {}, {"nodes": 2, "cpus": 3, "memory": 300}, [3, 2]),
@@ -82,6 +83,7 @@ def test_tasks_see_all_gpus_unless_they_are_bound(read):
     the_short_form=("-n 1", "ml Python", "module"),
     conda=("-n 1", "conda activate ml", "activate"),
     a_virtual_environment=("-n 1", ". ~/venv/bin/activate", "activate"),
+    a_computed_environment=("-n 1", "source $(conda info --base)/bin/activate ml", "activate"),
     spack=("-n 1", "spack load fftw", "module"),
     an_environment_of_spack=("-n 1", "spack env activate solver", "module"),
     virtualenvwrapper=("-n 1", "workon ml", "activate"),
@@ -170,3 +172,22 @@ def test_log_files_are_added_to_declared_outputs(read):
 def test_the_script_that_a_command_runs_is_read(tmp_path, command, text, is_read):
     (tmp_path / command.split()[-1]).write_bytes(text.encode())
     assert with_directives({"working_dir": tmp_path}, command.split()).settings.get("cpus") == (2 if is_read else None)
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        ["time", "bash", "job.sh"],
+        ["timeout", "-s", "INT", "5", "./job.sh"],
+        ["uv", "run", "job.sh"],
+        ["sbatch", "job.sh"],
+        ["bash", "-lc", "date && bash job.sh"],
+        ["./job.sh | tee log"],
+        ["python", "launch.py", "job.sh"],
+    ],
+)
+def test_a_script_behind_a_wrapper_is_rejected(tmp_path, words):
+    (tmp_path / "job.sh").write_text("#!/bin/bash\n#SBATCH --gres=gpu:2\ndate")
+    with pytest.raises(BadRequest, match=r"job.sh has #SBATCH lines.*-slurm-ignore all"):
+        with_directives({"working_dir": tmp_path}, words)
+    assert with_directives({"working_dir": tmp_path, "slurm_ignore": ["all"]}, words).slurm is None
