@@ -5,6 +5,9 @@ from __future__ import annotations
 import hashlib
 import json
 import os
+import re
+from collections.abc import Mapping
+from pathlib import Path
 
 BUILT_WITH = ".built-with"
 """In an environment with a package that was built from source: the `digest` of the variables of that build."""
@@ -14,6 +17,10 @@ _NAMES_OF_TASK = frozenset({
     "JAX_COORDINATOR_ADDRESS", "HOSTNAME", "PWD", "OLDPWD", "VIRTUAL_ENV", "VAULT_TOKEN", "CONSUL_TOKEN",
     "CONSUL_HTTP_TOKEN",
 })  # fmt: skip
+_OF_DOWNLOADS = re.compile(
+    r"(?i:(https?|all|no)_proxy)|NETRC|SSL_(CERT_(FILE|DIR)|CLIENT_CERT)|\w+_CA_BUNDLE|POETRY_.*"
+)
+"""Besides their own `PIP_*` and `UV_*`, these decide what the installers can reach. A closed index is skipped."""
 
 
 def visible() -> dict[str, str]:
@@ -27,7 +34,23 @@ def visible() -> dict[str, str]:
 
 def digest() -> str:
     """Equal for tasks whose `visible` variables differ only in the task's own directory."""
-    variables = visible()
+    return _digest_of(visible())
+
+
+def download_digest() -> str:
+    """Of what decides which wheels an installer gets, apart from the project's files and the installer's variables."""
+    settings = {name: value for name, value in visible().items() if _OF_DOWNLOADS.fullmatch(name)}
+    home = os.environ.get("HOME", "/")
+    directories = [os.environ.get("XDG_CONFIG_HOME") or f"{home}/.config", "/etc"]
+    directories += (os.environ.get("XDG_CONFIG_DIRS") or "/etc/xdg").split(os.pathsep)
+    files = [os.environ.get("NETRC") or f"{home}/.netrc", *(f"{directory}/uv/uv.toml" for directory in directories)]
+    for number, path in enumerate(map(Path, files)):
+        if path.is_file() and os.access(path, os.R_OK):
+            settings[str(number)] = hashlib.sha256(path.read_bytes()).hexdigest()
+    return _digest_of(settings)
+
+
+def _digest_of(variables: Mapping[str, str]) -> str:
     local = os.environ.get("NOMAD_TASK_DIR", "")
     for directory in (local, local.rpartition("/")[0]):
         if directory:

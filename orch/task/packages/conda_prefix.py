@@ -18,6 +18,7 @@ from .environment_cache import cached, digest
 from .installer import InstallFailed, install
 from .layers import Base
 from .pins import CondaEnvironment
+from .release_packages import agreed_environment, must_agree, release
 
 _ACTIVATION = ".orch-activation.sh"
 _LISTING = ".orch-packages"
@@ -30,12 +31,12 @@ def prefix_for(conda: CondaEnvironment, exact: Sequence[str], solver: Callable[[
     """`exact` has the builds that a release has agreed on, and `solver` gives a Python with py-rattler."""
     directory, cache = Path(conda["directory"]).resolve(), environment.cache(local)
 
-    def build(target: Path) -> None:
+    def build(target: Path, resolution: str = "") -> None:
         import pkgutil
 
         request = {"prefix": target, "cache": cache / "conda", "channels": conda["channels"]}
         request |= {
-            "specs": [*conda["specs"], *exact],
+            "specs": [*conda["specs"], *exact, *builds_in(resolution)],
             "activation": target / _ACTIVATION,
             "listing": target / _LISTING,
         }
@@ -47,6 +48,8 @@ def prefix_for(conda: CondaEnvironment, exact: Sequence[str], solver: Callable[[
     settings = {name: value for name, value in os.environ.items() if name.startswith("CONDA_") or name in referenced}
     content = digest([directory / name for name in conda["channels"] if name.startswith((".", "/"))], directory)
     key = ["conda", conda["channels"], conda["specs"], list(exact), settings, content, _gpu_driver()]
+    if must_agree(local) and not release():  # a release has one resolution for the conda packages and for pip's
+        return agreed_environment(Base.of(sys.executable), key, cache, build, resolution_of, local)
     return cached(Base.of(sys.executable), key, cache, build)
 
 

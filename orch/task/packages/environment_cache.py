@@ -26,7 +26,8 @@ LAYOUT = 3
 
 def path_of(base: Base, key: Sequence[object], cache: Path) -> Path:
     interpreter = [base.python, base.version, sysconfig.get_platform(), platform.machine(), platform.libc_ver()]
-    return cache / hashlib.sha256(json.dumps([LAYOUT, interpreter, key], sort_keys=True).encode()).hexdigest()[:24]
+    parts = [LAYOUT, interpreter, build_variables.download_digest(), key]
+    return cache / hashlib.sha256(json.dumps(parts, sort_keys=True).encode()).hexdigest()[:24]
 
 
 def cached(base: Base, key: Sequence[object], cache: Path, build: Callable[[Path], None]) -> Path:

@@ -21,10 +21,12 @@ from .pip_settings import PipSettings
 from .private_environment import private_environment
 from .release_packages import (
     CONSTRAINTS_HEAD,
+    SEVERAL_TASKS,
     agreed_environment,
     agreed_resolution,
     constraint_arguments,
     constraints_of,
+    must_agree,
     release,
 )
 from .requirements import Sources
@@ -38,7 +40,7 @@ LOCAL_PACKAGES = "local-packages.txt"
 PROJECT_FILES = ("pyproject.toml", "uv.lock", "uv.toml", "setup.py", "setup.cfg", "requirements*.txt")
 """The files that determine a project's dependencies."""
 UNLOCKED = ".orch-unlocked"
-"""In a replica's `local`: the lock of the project or the script is the release's resolution, and was not uploaded."""
+"""In a task's `OWN`: the lock of the project or the script is an agreed resolution, and was not uploaded."""
 
 
 class OwnPackages(NamedTuple):
@@ -53,6 +55,9 @@ def prepare(plan: Plan, python: str, local: Path) -> Path:
     """This task's own environment, as the plan describes it, from this interpreter. Exits if the installation fails."""
     has_items = environment.resets_between_items(plan)
     try:
+        (local / OWN).mkdir(exist_ok=True)
+        if max(plan.get("workers", 1), plan.get("nodes", 1)) > 1:
+            (local / SEVERAL_TASKS).touch()
         path, own = _dependencies(plan, Base.of(python), local)
         private = None
         if has_items or not path.is_relative_to(local):
@@ -151,9 +156,10 @@ def _layer(
     for wanted in lists:
         key.append([wanted.packages, wanted.files, wanted.sources.settings, digest(wanted.sources.paths, root)])
     cache = local / PACKAGES if any(wanted.sources.can_change for wanted in lists) else environment.cache(local)
-    if release() and agreed_besides is not None:
+    if must_agree(local) and agreed_besides is not None:
+        unkeyed = parents if release() else []  # the tasks of a run agree only if their nodes have the same packages
         made = agreed_environment(
-            base, key, cache, build, lambda path: constraints_of(path, parents) + agreed_besides, local
+            base, key, cache, build, lambda path: constraints_of(path, unkeyed) + agreed_besides, local
         )
     else:
         made = cached(base, key, cache, build)
@@ -213,7 +219,7 @@ def _with_script(base: Base, script: InlineScript, local: Path) -> Path:
         install(what, [uv, "sync", "--active", *options, *locked], target, {"VIRTUAL_ENV": str(target)})
         compile_bytecode(target)
         if shares_lock:
-            shutil.copyfile(lock, target / "uv.lock")
+            shutil.move(lock, target / "uv.lock")
         layers.provide_pip(target, [])
 
     sources = Sources(root, (), os.environ)
@@ -228,10 +234,10 @@ def _with_script(base: Base, script: InlineScript, local: Path) -> Path:
 
 
 def _shares_lock(lock: Path, local: Path) -> bool:
-    """Whether the replicas of a release agree on a lock that was not uploaded. Removes an earlier attempt's lock."""
-    if not release() or (lock.exists() and not (local / UNLOCKED).exists()):
+    """Whether several tasks agree on a lock that was not uploaded. Removes an earlier attempt's lock."""
+    if not must_agree(local) or (lock.exists() and not (local / OWN / UNLOCKED).exists()):
         return False
-    (local / UNLOCKED).touch()
+    (local / OWN / UNLOCKED).touch()
     lock.unlink(missing_ok=True)
     return True
 
@@ -262,7 +268,7 @@ def _with_poetry(base: Base, project: PoetryProject, local: Path) -> tuple[Path,
     key = [project, sources.settings, digest(sources.paths, root)]
     can_change = not project["is_complete"] and (sources.can_change or editable)
     cache = local / PACKAGES if can_change else environment.cache(local)
-    if release() and not project["is_complete"]:
+    if must_agree(local) and not project["is_complete"]:
         return agreed_environment(base, key, cache, build, constraints_of, local), own
     return cached(base, key, cache, build), own
 
@@ -313,10 +319,10 @@ def _with_project(base: Base, name: str, pins: Pins, local: Path) -> tuple[Path,
 
     roots = dict.fromkeys([root, local / "code"] if "place" in pins else [root])
     described = [path for pattern in PROJECT_FILES for tree in roots for path in sorted(tree.rglob(pattern))]
-    described += [Path(os.path.normpath(top / name)) for name in pins.get("wheels", ())]
+    described += [Path(os.path.normpath(top / name)) for name in (*pins.get("wheels", ()), *pins.get("lists", ()))]
     sources = Sources(Path.cwd(), (), os.environ)
     key = [os.path.relpath(project, root), selection, sources.settings, digest([*described, *sources.paths], root)]
-    cache = environment.cache(local)
+    cache = local / PACKAGES if pins.get("can_change") else environment.cache(local)
     if shares_lock:
         dependencies = agreed_environment(base, [*key, UNLOCKED], cache, build_dependencies, _resolution_of, local)
         if (dependencies / lock.name).exists():

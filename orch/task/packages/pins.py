@@ -85,6 +85,10 @@ class Pins(TypedDict, total=False):
     """The root of the project's uv workspace."""
     wheels: list[str]
     """The project's local indexes, from the root of its workspace."""
+    lists: list[str]
+    """The files from which setuptools reads the project's dependencies, from the root of its workspace."""
+    can_change: bool
+    """Whether a build backend computes the project's dependencies from what the cache's key does not have."""
     place: str
     """Where the working directory belongs in `SURROUNDINGS`, if the project needs files from outside."""
     default_groups: list[str]

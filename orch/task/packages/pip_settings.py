@@ -57,8 +57,8 @@ class PipSettings(NamedTuple):
         if (index := _uv_index(os.environ)) and not os.environ.get("PIP_INDEX_URL"):
             added["index-url"] = index
         values = {**own, **added}
-        if name := next((name for name in _ELSEWHERE if name in values), ""):
-            raise InstallFailed(f"pip's setting {name} would leave the run without its packages: remove the setting")
+        if reason := misdirection(values):
+            raise InstallFailed(reason)
         return cls(values, as_variables(added))
 
     def suit_uv(self) -> bool:
@@ -103,6 +103,12 @@ def conflict(variables: Mapping[str, str], settings: Mapping[str, str], options:
     return f"only uv reads {choice}, and only pip reads {', '.join(dropped)}: use the settings of one installer"
 
 
+def misdirection(settings: Mapping[str, str]) -> str:
+    """Why pip would install nothing into the run's environment; empty if it would."""
+    name = next((name for name in _ELSEWHERE if name in settings), "")
+    return name and f"pip's setting {name} would leave the run without its packages: remove the setting"
+
+
 def from_variables(variables: Mapping[str, str]) -> dict[str, str]:
     return {_option(name[4:]): value for name, value in variables.items() if name.startswith("PIP_") and value}
 
@@ -135,13 +141,26 @@ def _configuration_files() -> Iterator[Path]:
         yield Path("/etc/pip.conf")
     if named and not Path(named).exists():
         raise InstallFailed(f"PIP_CONFIG_FILE names {named}, which the run does not have")
-    if named:
+    yield from _files_of_user(os.environ)
+
+
+def of_user(variables: Mapping[str, str]) -> dict[str, str]:
+    """The settings in the user's own files. Raises: InstallFailed."""
+    return _in_files(_files_of_user(variables))
+
+
+def _files_of_user(variables: Mapping[str, str]) -> Iterator[Path]:
+    if named := variables.get("PIP_CONFIG_FILE"):
         yield Path(named)
         return
-    home = Path(os.environ.get("HOME", "/"))
+    if os.name == "nt":
+        yield from (Path(variables[name], "pip/pip.ini") for name in ("USERPROFILE", "APPDATA") if name in variables)
+        return
+    is_mac = sys.platform == "darwin"
+    home = Path(variables.get("HOME", "/"))
     yield home / ".pip/pip.conf"
     of_mac = home / "Library/Application Support/pip"
-    usual = Path(os.environ.get("XDG_CONFIG_HOME") or home / ".config", "pip")
+    usual = Path(variables.get("XDG_CONFIG_HOME") or home / ".config", "pip")
     yield (of_mac if is_mac and of_mac.is_dir() else usual) / "pip.conf"
 
 

@@ -45,6 +45,12 @@ class Sources:
         """The variables that the lines name, as in `${TOKEN}`."""
         self.paths: list[Path] = []
         """The local files and directories that are named, whether or not they exist."""
+        self.packages: list[Path] = []
+        """The paths that are requirements themselves."""
+        self.relative: list[Path] = []
+        """The packages and included files that are named by a relative path, and so must be in the upload."""
+        self.unusual: list[str] = []
+        """The requirements that are neither plain, nor a path or a URL. They may have a mistake."""
         self.conditional: set[Path] = set()
         """The paths that a marker or a variable of the node may exclude."""
         self.can_change = False
@@ -116,6 +122,8 @@ class Sources:
             self.is_plain = False
         if path is not None and path not in self.paths:
             self.paths.append(path)
+            if _is_relative(name):
+                self.relative.append(path)
             if "${" in name:
                 self.conditional.add(path)
             if path.is_file() and _PYLOCK.fullmatch(path.name):
@@ -139,10 +147,16 @@ class Sources:
             path = _path(source, self.root)
             if path is not None:
                 self.paths.append(path)
+                if "#" not in text:  # as in `#subdirectory=`
+                    self.packages.append(path)
+                if _is_relative(source):
+                    self.relative.append(path)
                 if ";" in text or "${" in source:
                     self.conditional.add(path)
             is_pinned = _COMMIT.search(text) or "sha256" in text or source.endswith(".whl")
             self.can_change |= is_editable or (path is None and not is_pinned)
+        elif not _PLAIN.fullmatch(text) and not re.search(r"[/@]|\$\{", text):
+            self.unusual.append(text)
 
 
 def normalized(requirement: str) -> str:
@@ -169,6 +183,10 @@ def lines_of(path: Path) -> Iterator[str]:
     for line in text.replace("\\\n", "").splitlines():
         if line := re.split(r"\s#", line)[0].strip():
             yield line
+
+
+def _is_relative(text: str) -> bool:
+    return text.strip("\"'").removeprefix("./").startswith("..")
 
 
 def _path(text: str, directory: Path) -> Path | None:

@@ -29,11 +29,11 @@ cat > script.py <<END
 # requires-python = ">=3.9"
 # dependencies = []
 # ///
-import numpy
-print(numpy.arange(4).sum())
+import importlib.util
+print(importlib.util.find_spec("numpy"))
 END
 small script.py
-#> 6
+#> None
 
 ## python_version
 echo 3 > .python-version

@@ -176,7 +176,12 @@ def test_an_image_gets_the_hosts_configuration_below_its_own(node, url, tmp_path
     missing_constraints=({"PIP_CONSTRAINT": "b"}, {}, BadRequest, "which does not exist"),
     a_missing_configuration=({"PIP_CONFIG_FILE": "b"}, {}, SystemExit, "PIP_CONFIG_FILE names b"),
     a_damaged_configuration=({"PIP_CONFIG_FILE": "b"}, {"b": "secret"}, SystemExit, "^b is no INI file"),
-    another_target=({"PIP_TARGET": "b"}, {}, SystemExit, "setting target would leave the run without"),
+    another_target=(
+        {"PIP_CONFIG_FILE": "conf"},
+        {"conf": "[install]\ntarget = b"},
+        SystemExit,
+        "setting target would leave the run without",
+    ),
 )
 def test_a_run_does_not_start_with(node, variables, files, error, message):
     os.environ |= variables

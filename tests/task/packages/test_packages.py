@@ -79,6 +79,8 @@ def inline(**fields):
 
 PIP = {"pip": ["a", "./own"], "requirements": ["first.txt"]}
 POETRY = poetry(KIT, OWN)
+LISTED = {**PROJECT, "pins": {"lists": ["first.txt"]}}
+COMPUTED = {**PROJECT, "pins": {"can_change": True}}
 FILES = {"first.txt": "-r second.txt", "second.txt": "b", "own/a.py": "", "member/pyproject.toml": "", "train.py": ""}
 
 
@@ -112,6 +114,11 @@ FILES = {"first.txt": "-r second.txt", "second.txt": "b", "own/a.py": "", "membe
     directory_of_a_project=(PROJECT, {"project": "member"}, {}, False),
     extra_of_a_project=(PROJECT, {**PROJECT, "pins": {"extras": ["gpu"]}}, {}, False),
     group_of_a_project=(PROJECT, {**PROJECT, "pins": {"groups": ["dev"]}}, {}, False),
+    proxy=(PIP, PIP, {"$https_proxy": "http://localhost:1"}, False),
+    logins=(PIP, PIP, {"../task/local/home/.netrc": "machine localhost"}, False),
+    users_uv_toml=(PROJECT, PROJECT, {"../task/local/home/.config/uv/uv.toml": ""}, False),
+    list_of_a_project=(LISTED, LISTED, {"first.txt": "c"}, False),
+    nothing_in_a_computed_project=(COMPUTED, COMPUTED, {}, False),
     variable_of_a_project=(PROJECT, PROJECT, {"$UV_PRERELEASE": "allow"}, False),
     wheels_of_a_project=(PROJECT, PROJECT, {"../wheels/new.whl": ""}, False),
     code_of_a_poetry_project=(POETRY, POETRY, {"train.py": "new"}, True),
@@ -234,6 +241,14 @@ def test_a_script_whose_dependencies_cannot_be_installed_does_not_get_the_nodes(
         node.run(write_script(node, 'dependencies = ["big"]'))
 
 
+@pytest.mark.parametrize("line", ["dependencies = []", 'requires-python = ">=3"', ""])
+def test_a_script_or_a_project_without_dependencies_does_not_see_the_nodes_packages(node, line):
+    node.preinstall("big", "5.0")
+    write(node.upload, {"pyproject.toml": PYPROJECT.replace('"kit"', "")})
+    python = (node.run(write_script(node, line)) if line else node.run(project=".")) / "bin/python"
+    assert printed(python, "-c", "import importlib.util as u; print(u.find_spec('big'))") == "None"
+
+
 def test_a_script_gets_its_sources_and_its_lock(node):
     make_wheel(node.wheels, "own", "9.0")
     wheel = make_wheel(node.upload / "vendor", "own", "1.0", needs=["kit"])
@@ -354,6 +369,24 @@ def test_a_replica_on_another_node_gets_the_first_replicas_versions_of(node, api
     if plan == PROJECT:  # a program may call `uv run`
         node.start(plan)
         assert [Path("uv.lock").read_bytes()] == list(api.blobs.values())
+
+
+@cases(
+    "plan",
+    packages={"pip": ["kit"], "workers": 2},
+    project={**PROJECT, "nodes": 2},
+    script={**inline(), "workers": 2},
+    poetry_project={**poetry(KIT), "nodes": 2},
+)
+def test_a_task_on_a_node_with_a_newer_cache_gets_the_first_tasks_versions_of(node, api, plan, monkeypatch):
+    monkeypatch.setattr(packages, "digest", lambda *_: "")  # the content of a remote index is in no key
+    write(node.upload, {"pyproject.toml": PYPROJECT, "train.py": '# /// script\n# dependencies = ["kit"]\n# ///'})
+    node.start(plan)
+    assert not Path("train.py.lock").exists()
+    make_wheel(node.wheels, "kit", "2.0")
+    node.cache = node.root / "another cache"
+    assert installed(node.start({**plan, "workers": 1, "nodes": 1})) == {"kit": "2.0"}
+    assert installed(node.start(plan)) == {"kit": "1.0"}
 
 
 def test_a_missing_uv_is_installed_as_a_tool_that_no_release_pins(node, chosen, monkeypatch):

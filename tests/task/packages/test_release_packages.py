@@ -115,7 +115,8 @@ def test_resolution_of_a_package_from(tmp_path, origin, is_pinned):
     assert lines == ["my-kit==2.0"] * is_pinned + ["torch==2.6+cu"]
 
 
-def test_a_release_cannot_follow_a_branch(tmp_path):
+def test_a_release_cannot_follow_a_branch(tmp_path, monkeypatch):
+    monkeypatch.setenv("ORCH_RELEASE_ID", "0123456789abcdef")
     write(tmp_path, {"lib/python3/site-packages/kit-2.0.dist-info/direct_url.json": json.dumps(checkout("main"))})
     with pytest.raises(InstallFailed, match="different commits of kit: end its URL with @abc"):
         constraints_of(tmp_path)

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from orch.model.errors import BadRequest
-from orch.sdk.launch.pins.documents import Table, text_of
+from orch.sdk.launch.pins.documents import Table, text_of, texts
 from orch.sdk.launch.pins.python import PythonPin, releases
 from orch.task.packages.pins import CondaEnvironment
 from orch.task.packages.versions import allows, shown
@@ -17,6 +17,7 @@ from orch.task.packages.versions import allows, shown
 FILES: Final = ("environment.yml", "environment.yaml")
 SUFFIXES: Final = (".yml", ".yaml")
 DEFAULT_CHANNEL: Final = "conda-forge"
+_CONFIGURATIONS: Final = (".condarc", ".mambarc", ".conda/.condarc", ".config/conda/.condarc")
 _KEYS: Final = ("channels", "dependencies", "variables", "name", "prefix", "description", "platforms", "category")
 
 
@@ -38,7 +39,10 @@ def read(path: Path, root: Path) -> CondaEnvironment:
     names = [_parse(spec, path).name.normalized for spec in specs]
     if pip and "pip" not in names:
         specs.append("pip")
-    channels = [name for name in _texts(document, "channels", path) if name != "nodefaults"] or [DEFAULT_CHANNEL]
+    channels = [name for name in _texts(document, "channels", path) if name != "nodefaults"]
+    if not channels:
+        _check_configured_channels(path)
+        channels = [DEFAULT_CHANNEL]
     channels += [spec.rpartition("::")[0] for spec in specs if "::" in spec]
     variables = document.get("variables") or {}
     if not isinstance(variables, dict) or not all(_is_variable(*pair) for pair in variables.items()):
@@ -51,6 +55,21 @@ def read(path: Path, root: Path) -> CondaEnvironment:
         "pip": pip,
         "variables": variables,
     }
+
+
+def _check_configured_channels(path: Path) -> None:
+    """For a file without channels, conda takes those of the user, which may be private. Raises: BadRequest."""
+    import yaml
+
+    home = Path("~").expanduser()
+    files = [home / name for name in _CONFIGURATIONS] + list(map(Path, filter(None, [os.environ.get("CONDARC")])))
+    for file in filter(Path.is_file, files):
+        try:
+            channels = texts(yaml.load(text_of(file), yaml.BaseLoader), "channels")
+        except OSError, yaml.YAMLError:  # the error would quote a line, perhaps with a token
+            raise BadRequest(f"cannot read {file}, and {path} names no channels: add `channels`") from None
+        if not set(channels) <= {DEFAULT_CHANNEL, "defaults", "nodefaults"}:
+            raise BadRequest(f"{path} names no channels, and a run does not read those in {file}: add `channels`")
 
 
 def require_python(pin: PythonPin, *, into: CondaEnvironment) -> None:

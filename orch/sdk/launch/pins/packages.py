@@ -16,6 +16,7 @@ from orch.model.errors import BadRequest
 from orch.model.spec.python.run_settings import RunSettings
 from orch.sdk.launch.pins import conda, poetry
 from orch.sdk.launch.pins.documents import Table, inline_metadata, items, load, table, text, texts
+from orch.sdk.launch.pins.local_indexes import UV_INDEXES, has_index_for_any_package
 from orch.sdk.launch.pins.python import PythonPin
 from orch.sdk.launch.pins.workspace import workspace_of
 from orch.sdk.launch.settings.run_inputs import inside
@@ -24,6 +25,7 @@ from orch.task.packages import pip_settings
 from orch.task.packages.pins import SURROUNDINGS, Pins
 from orch.task.packages.requirements import Sources, normalized
 from orch.task.pasting import shell_word
+from orch.task.redaction import without_url_credentials
 from orch.task.user_text import NotText
 
 LOCK_SECONDS: Final = 60
@@ -38,8 +40,7 @@ UNREAD_LOCKS: Final = {
 PYLOCKS: Final = "pylock*.toml"
 _OTHER_TOOLS: Final = ("poetry.source", "poetry.dependencies", "pdm.source", "pdm.resolution", "pixi")
 """The tables below `tool` that choose packages, and that uv does not read."""
-_UV_INDEXES: Final = ("UV_DEFAULT_INDEX", "UV_INDEX", "UV_INDEX_URL", "UV_EXTRA_INDEX_URL")
-_COUNTERPARTS: Final = {"PIP_INDEX_URL": _UV_INDEXES, "PIP_EXTRA_INDEX_URL": ("UV_INDEX", "UV_EXTRA_INDEX_URL")}
+_COUNTERPARTS: Final = {"PIP_INDEX_URL": UV_INDEXES, "PIP_EXTRA_INDEX_URL": ("UV_INDEX", "UV_EXTRA_INDEX_URL")}
 """For each of pip's variables with an index, the variables that can give that index to uv."""
 
 
@@ -91,7 +92,7 @@ def packages_of(
     if script is not None:
         _add_inline(script, env, into=packages)
     if "conda" in packages.pins:
-        _add_conda_sources(env, into=packages)
+        _add_conda_sources(env, directory, into=packages)
     _add_local_sources(env, directory, into=packages)
     return packages
 
@@ -116,7 +117,7 @@ def _add_file(name: str, *, into: Packages) -> None:
     into.pins["conda"] = conda.read(path, into.root)
 
 
-def _add_conda_sources(env: Mapping[str, str], *, into: Packages) -> None:
+def _add_conda_sources(env: Mapping[str, str], start: str, *, into: Packages) -> None:
     environment = into.pins["conda"]
     if choice := pip_settings.uv_choice(env) if environment["pip"] or into.pip or into.requirements else "":
         raise BadRequest(f"pip installs into a conda environment, and does not read {choice}: use pip's variables")
@@ -125,7 +126,7 @@ def _add_conda_sources(env: Mapping[str, str], *, into: Packages) -> None:
     channels = [directory / name for name in environment["channels"] if name.startswith(".")]
     into.paths.append(into.root / environment["file"])
     into.paths += [into.root / inside(into.root, path, "the channel") for path in channels]
-    _add_sources(directory, environment["pip"], env, into=into)
+    _check_uploaded(into.root, _add_sources(directory, environment["pip"], env, into=into), start)
 
 
 def _add_inline(script: Path, env: Mapping[str, str], *, into: Packages) -> None:
@@ -135,9 +136,11 @@ def _add_inline(script: Path, env: Mapping[str, str], *, into: Packages) -> None
         raise BadRequest(f"`dependencies` in the inline metadata of {script.name} must be a list of strings")
     if specifier := text(metadata, "requires-python"):
         into.python = PythonPin(specifier, script.name)
-    if not dependencies:
+    has_others = into.directory or into.pip or into.requirements or "conda" in into.pins
+    if not metadata or (has_others and not dependencies):
         return
-    if into.directory or into.pip or into.requirements or "conda" in into.pins:
+    _check_syntax(dependencies, f"the inline metadata of {script.name}")
+    if has_others:
         raise BadRequest(
             f"{script.name} names its own packages in its inline metadata: add others with `uv add --script`, or run "
             f"`python {shell_word(script.name)}` as a command, which ignores the metadata"
@@ -146,7 +149,7 @@ def _add_inline(script: Path, env: Mapping[str, str], *, into: Packages) -> None
     settings = table(metadata, "tool", "uv")
     directories = [directory for directory in script.parents if directory.is_relative_to(into.root)]
     configuration = [directory / "uv.toml" for directory in directories if (directory / "uv.toml").is_file()]
-    if not lock.is_file():
+    if dependencies and not lock.is_file():
         _check_index_of_uv(env, script.name, [settings, *map(load, configuration)])
     sources = [source for name in table(settings, "sources") for source in items(settings, "sources", name)]
     named = [*(text(source, "path") for source in sources), *texts(settings, "find-links")]
@@ -154,6 +157,8 @@ def _add_inline(script: Path, env: Mapping[str, str], *, into: Packages) -> None
     local = [name for name in named if name and ":" not in name and not name.startswith("/")]
     files = [inside(into.root, script.parent / name, "the source") for name in local]
     files += [inside(into.root, lock, "the lock")] if lock.is_file() else []
+    if missing := [name for name in files if not (into.root / name).exists() and not _has_markers(sources)]:
+        raise BadRequest(f"the inline metadata of {script.name} names {missing[0]}, which does not exist")
     direct = Sources(into.root, dependencies, env)
     is_editable = any(table(source).get("editable") for source in sources)
     is_remote = direct.can_change or any(text(source, "git") or text(source, "url") for source in sources)
@@ -166,33 +171,44 @@ def _add_inline(script: Path, env: Mapping[str, str], *, into: Packages) -> None
     }
 
 
+def _has_markers(sources: Sequence[object]) -> bool:
+    return any(text(source, "marker") for source in sources)
+
+
+def _check_syntax(requirements: Sequence[str], where: str) -> None:
+    """Installers differ about odd versions, such as `>=1.*`, so the node decides those. Raises: BadRequest."""
+    for line in Sources(Path(), requirements, {}).unusual if requirements else ():
+        from packaging.requirements import InvalidRequirement, Requirement
+
+        try:
+            Requirement(re.split(r"\s--", line)[0].rstrip("; "))
+        except InvalidRequirement as error:
+            advice = "pip writes a version as NAME==1.0" if re.match(r"[\w.-]+\s*=[^=]", line) else ""
+            reason = advice or str(error).partition("\n")[0]
+            raise BadRequest(f"cannot read {without_url_credentials(line)!r:.80} in {where}: {reason}") from None
+
+
 def _check_index_of_uv(env: Mapping[str, str], subject: str, settings: Sequence[Table] = ()) -> None:
     """uv would ask the public index for a private name. `settings` are uv's tables. Raises: BadRequest."""
-    if any(map(_has_index_for_any_package, settings)):
+    if any(map(has_index_for_any_package, settings)):
         return
-    named = [*map(env.get, _UV_INDEXES), *(text(index, "url") for own in settings for index in items(own, "index"))]
+    named = [*map(env.get, UV_INDEXES), *(text(index, "url") for own in settings for index in items(own, "index"))]
     for name, counterparts in _COUNTERPARTS.items():
         if env.get(name) and env[name] not in named and not any(map(env.get, counterparts)):
             raise BadRequest(f"uv installs {subject}, and does not read {name}: set {counterparts[0]} too")
 
 
-def _has_index_for_any_package(settings: Table) -> bool:
-    """An explicit index serves only the packages whose sources name that index."""
-    has_index = any(not table(index).get("explicit") for index in items(settings, "index"))
-    return has_index or not {"index-url", "extra-index-url", "find-links"}.isdisjoint(settings)
-
-
 def _check_index_of_pip(root: Path, env: Mapping[str, str], sources: Sources) -> None:
     """pip would ask the public index for a private name. Raises: BadRequest."""
     has_own = sources.has_pylock or not sources.options.isdisjoint(["-i", "--index-url", "--no-index"])
-    if has_own or pip_settings.uv_choice(env) or any(map(env.get, (*_COUNTERPARTS, *_UV_INDEXES, "UV_NO_CONFIG"))):
+    if has_own or pip_settings.uv_choice(env) or any(map(env.get, (*_COUNTERPARTS, *UV_INDEXES, "UV_NO_CONFIG"))):
         return
     documents = {
         "uv.toml": load(root / "uv.toml"),
         "pyproject.toml": table(load(root / "pyproject.toml"), "tool", "uv"),
     }
     for name, settings in documents.items():
-        if _has_index_for_any_package(settings) or _has_index_for_any_package(table(settings, "pip")):
+        if has_index_for_any_package(settings) or has_index_for_any_package(table(settings, "pip")):
             raise BadRequest(
                 f"requirements get pip's result, and pip does not read uv's index in {root / name}: name the index in "
                 "PIP_INDEX_URL or PIP_EXTRA_INDEX_URL, or set UV_NO_CONFIG=1 to install without it"
@@ -204,11 +220,10 @@ def _add_local_sources(env: Mapping[str, str], directory: str, *, into: Packages
         return
     lines = [*into.pip, *(f"-r {name}" for name in into.requirements)]
     sources = _add_sources(into.root, lines, env, into=into)
-    for line in into.pip:
-        if (path_text := line.removeprefix("-e ").removeprefix("./")).startswith(".."):
-            _check_uploaded(into.root, path_text, directory)
     if lines:
-        if reason := pip_settings.conflict(env, pip_settings.from_variables(env), sources.options):
+        _check_uploaded(into.root, sources, directory)
+        settings = pip_settings.from_variables(env)
+        if reason := pip_settings.conflict(env, settings, sources.options) or pip_settings.misdirection(settings):
             raise BadRequest(reason)
         _check_index_of_pip(into.root, env, sources)
 
@@ -224,20 +239,25 @@ def _add_sources(directory: Path, lines: Sequence[str], env: Mapping[str, str], 
             into.paths.append(path)
         elif path.is_relative_to(into.root) and lines and path not in sources.conditional:
             raise BadRequest(f"the requirements name {path}, which does not exist")
+    _check_syntax(sources.unusual if lines else (), "the requirements")
+    for path in sources.packages:
+        is_package = not path.is_dir() or any((path / name).is_file() for name in ("pyproject.toml", "setup.py"))
+        if not is_package and path.is_relative_to(into.root) and path not in sources.conditional:
+            raise BadRequest(f"the requirements name the directory {path}, which has no pyproject.toml or setup.py")
     return sources
 
 
-def _check_uploaded(root: Path, package: str, directory: str) -> None:
+def _check_uploaded(root: Path, sources: Sources, directory: str) -> None:
     """`directory` is where the program starts, from `root`. Raises: BadRequest."""
-    try:
-        inside(root, package, "the package")
-    except BadRequest as error:
-        top = os.path.commonpath([root, os.path.normpath(root / package.partition("[")[0])])
-        raise BadRequest(
-            f"{error}. To upload the package too, "
-            f"put `-root {shell_word(os.path.relpath(top, root / directory))}` before the "
-            "program, or pass root= in Python"
-        ) from None
+    for path in (path for path in sources.relative if path not in sources.conditional):
+        try:
+            inside(root, os.path.relpath(path, root), "the package")
+        except BadRequest as error:
+            top = os.path.relpath(os.path.commonpath([root, path]), root / directory)
+            raise BadRequest(
+                f"{error}. To upload the package too, put `-root {shell_word(top)}` before the program, or pass root= "
+                "in Python"
+            ) from None
 
 
 def _add_project(given: str, extras: list[str], groups: list[str], env: Mapping[str, str], *, into: Packages) -> None:
@@ -377,6 +397,8 @@ def _add_uv_project(name: str, env: Mapping[str, str], *, into: Packages) -> Non
         raise BadRequest(f"{lock} does not match pyproject.toml: run `uv lock` in {project}, and try again")
     if not lock.is_file():
         _check_index_of_uv(env, f"the project {project}", workspace.settings())
+        _check_syntax(texts(load(project / "pyproject.toml"), "project", "dependencies"), f"{project}/pyproject.toml")
+        _add_dynamic_dependencies([project, *workspace.local_packages(project)], workspace.root, into=into)
     into.project = name
     into.pins["workspace"] = Path(os.path.relpath(workspace.root, root)).as_posix()
     if wheels := workspace.wheel_directories():
@@ -395,6 +417,19 @@ def _add_uv_project(name: str, env: Mapping[str, str], *, into: Packages) -> Non
     for file in files:
         if not file.is_relative_to(root):
             into.outside[f"{SURROUNDINGS}/{file.relative_to(top).as_posix()}"] = file
+
+
+def _add_dynamic_dependencies(directories: Sequence[Path], top: Path, *, into: Packages) -> None:
+    """A build backend that computes dependencies may read any file or variable, unless it is told the files."""
+    for directory in filter(Path.is_dir, directories):
+        document = load(directory / "pyproject.toml")
+        fields = {"dependencies", "optional-dependencies"}.intersection(texts(document, "project", "dynamic"))
+        declared = table(document, "tool", "setuptools", "dynamic")
+        if not fields <= declared.keys() or ("project" not in document and _builds(directory)):
+            into.pins["can_change"] = True
+        for entry in (table(declared, "dependencies"), *table(declared, "optional-dependencies").values()):
+            for name in texts(entry, "file"):
+                into.pins.setdefault("lists", []).append(Path(os.path.relpath(directory / name, top)).as_posix())
 
 
 def _is_stale(project: Path, env: Mapping[str, str]) -> bool:

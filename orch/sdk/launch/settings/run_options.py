@@ -28,7 +28,13 @@ from orch.sdk.launch.settings.run_data_settings import DataSettings
 from orch.sdk.launch.settings.run_devices import device_settings
 from orch.sdk.launch.settings.run_inputs import Volume, declared_name, output_name
 from orch.sdk.launch.settings.run_names import command_line, new_job_id
-from orch.sdk.launch.settings.run_variables import SECRET_BLOCK, RunVariables, env_files_of, variables_of
+from orch.sdk.launch.settings.run_variables import (
+    SECRET_BLOCK,
+    RunVariables,
+    env_files_of,
+    variables_of,
+    with_indexes_of_script,
+)
 from orch.sdk.launch.settings.secret_arguments import withhold_arguments, withhold_requirements
 from orch.sdk.launch.uploads import git_state, upload
 from orch.sdk.launch.uploads.git_directory import git_directory
@@ -293,7 +299,10 @@ class RunOptions:
     def _without_secrets(self, plan: Plan) -> tuple[Plan, RunVariables]:
         """The plan that may be stored in clear, and the run's variables. Raises: BadRequest."""
         has_regions = bool(self.job.get("regions"))  # such a run can store no secrets
-        plan, variables = withhold_arguments(plan, self.variables, {} if has_regions else os.environ)
+        variables = self.variables
+        if "script" in plan:
+            variables = with_indexes_of_script(variables, self.root / plan["script"][1], self.root, os.environ)
+        plan, variables = withhold_arguments(plan, variables, {} if has_regions else os.environ)
         variables.check(has_regions=has_regions)
         return plan, variables
 

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from orch.model.errors import BadRequest
 from orch.model.run_data.names import MAX_VARIABLE_BYTES
 from orch.model.spec.python.run_settings import RunSettings
+from orch.sdk.launch.pins import local_indexes
 from orch.sdk.launch.settings.run_inputs import VARIABLE_NAME
 from orch.sdk.launch.settings.shell_values import shell_values_in
 from orch.task.late_variables import MARK, OWN_NAMES, carrier, late_reference
@@ -17,8 +18,6 @@ from orch.task.late_variables import MARK, OWN_NAMES, carrier, late_reference
 SECRET_BLOCK: Final = "run"
 _READ_BY_NODE: Final = ("CUDA_VISIBLE_DEVICES",)
 """A node maps these values to the task's devices from the job itself."""
-_PIP_INDEXES: Final[tuple[str, ...]] = ("PIP_INDEX_URL", "PIP_EXTRA_INDEX_URL")
-_UV_INDEXES: Final[tuple[str, ...]] = ("UV_DEFAULT_INDEX", "UV_INDEX", "UV_INDEX_URL", "UV_EXTRA_INDEX_URL")
 _REFERENCE: Final = re.compile(r"\$\{([\w.-]+)(:-[^}]*)?\}")
 
 
@@ -94,24 +93,16 @@ def variables_of(settings: RunSettings, root: Path, shell: Mapping[str, str]) ->
             raise BadRequest(f"{name} is not set here: export {name}, or add it to an env file, and try again")
         secrets[name] = ""
     secrets = {name: value for name, value in from_files.items() if name not in public} | secrets
-    secrets |= _indexes_of_shell(settings, shell, {*public, *secrets})
+    secrets |= local_indexes.of_settings(settings, root, shell, {*public, *secrets})
     plain = {name: value for name, value in secrets.items() if not value or name in _READ_BY_NODE}
     secrets = {name: value for name, value in secrets.items() if name not in plain}
     return RunVariables({name: value for name, value in (public | plain).items() if name not in secrets}, secrets)
 
 
-def _indexes_of_shell(settings: RunSettings, shell: Mapping[str, str], given: Collection[str]) -> dict[str, str]:
-    """The indexes that a local installation would use. Without them, a private package's public namesake is installed.
-
-    A run that names an index itself gets none of the shell's.
-    """
-    if any(name in given for name in (*_PIP_INDEXES, *_UV_INDEXES)):
-        return {}
-    if settings.get("pip") or settings.get("requirements"):
-        names = _PIP_INDEXES if any(map(shell.get, _PIP_INDEXES)) else _UV_INDEXES
-    else:
-        names = _UV_INDEXES if settings.get("project") else ()
-    return {name: shell[name] for name in names if shell.get(name)}
+def with_indexes_of_script(variables: RunVariables, script: Path, root: Path, shell: Mapping[str, str]) -> RunVariables:
+    """Raises: BadRequest."""
+    indexes = local_indexes.of_script(script, root, shell, variables.names)
+    return variables._replace(secrets={**variables.secrets, **indexes})
 
 
 def _given_secrets(named: Mapping[str, object], shell: Mapping[str, str]) -> dict[str, str]:

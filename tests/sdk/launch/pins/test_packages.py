@@ -53,6 +53,8 @@ def test_the_tool_of_a_project(tmp_path, monkeypatch, text, other_files, groups,
     other_packages=("dependencies = ['a']", {"pip": ["b"]}, {}, "names its own packages"),
     an_index_of_pip=("dependencies = ['a']", {}, {"PIP_INDEX_URL": "b"}, "does not read PIP_INDEX_URL"),
     a_damaged_block=("dependencies = [", {}, {}, "cannot read the inline metadata"),
+    a_mistake=("dependencies = ['a=1']", {}, {}, "cannot read 'a=1' in the inline metadata of s.py"),
+    a_missing_source=("dependencies = ['a']\n# tool.uv.sources.a.path = 'b'", {}, {}, "names b, which does not"),
     no_list=("dependencies = 'a'", {}, {}, "must be a list of strings"),
     a_source_outside=("dependencies = ['a']\n# tool.uv.sources.a.path = '..'", {}, {}, "outside the working"),
 )
@@ -131,3 +133,41 @@ def test_an_index_of_pip_is_rejected_if_the_project_would_not_use_it(tmp_path, m
 def test_a_script_gets_the_configuration_of_uv_even_if_git_ignores_that_file(tmp_path):
     write(tmp_path, {"tools/s.py": "# /// script\n# dependencies = ['a']\n# ///", "uv.toml": ""})
     assert tmp_path / "uv.toml" in packages_of(tmp_path, {}, tmp_path / "tools/s.py", {}).paths
+
+
+@cases(
+    "line, env, message",
+    a_line_of_conda=("numpy=1.26=py312", {}, "cannot read 'numpy=1.26=py312' in the requirements: pip writes"),
+    a_command=("pip install numpy", {}, "cannot read 'pip install numpy'"),
+    a_damaged_marker=("numpy; python_version", {}, "cannot read"),
+    a_list_outside_the_upload=("-r ../base.txt", {}, "put `-root ..`"),
+    a_package_outside_the_upload=("-e ../lib", {}, "put `-root ..`"),
+    a_directory_that_is_no_package=("./lib", {}, "no pyproject.toml or setup.py"),
+    another_target=("numpy", {"PIP_TARGET": "lib"}, "setting target"),
+    a_rare_marker=("a (>=1) ; platform_python_implementation == 'CPython' --hash=sha256:1", {}, ""),
+    a_variable_and_a_url=("a==${V}\ngit+ssh://localhost/a\nb @ https://localhost/b", {}, ""),
+    a_path_of_the_node=("/opt/wheels/a.whl\n../lib; os_name == 'nt'", {}, ""),
+)
+def test_requirements_that_no_node_could_install_are_rejected(tmp_path, line, env, message):
+    write(tmp_path, {"requirements.txt": line, "lib/a.py": ""})
+    with pytest.raises(BadRequest, match=message) if message else nullcontext():
+        assert packages_of(tmp_path, {"requirements": "requirements.txt"}, None, env).requirements
+
+
+def test_dynamic_dependencies_are_cached_only_by_the_files_that_they_name(tmp_path):
+    dynamic = STANDARD + "dynamic = ['dependencies']\n"
+    write(tmp_path, {"pyproject.toml": dynamic})
+    assert packages_of(tmp_path, {"project": "."}, None, {}).pins["can_change"]
+    write(tmp_path, {"pyproject.toml": dynamic + "[tool.setuptools.dynamic]\ndependencies.file = 'deps/base.in'"})
+    pins = packages_of(tmp_path, {"project": "."}, None, {}).pins
+    assert (pins["lists"], "can_change" in pins) == (["deps/base.in"], False)
+
+
+def test_a_conda_environment_without_channels_is_rejected_if_the_user_has_others(tmp_path, monkeypatch):
+    monkeypatch.setenv("CONDARC", str(tmp_path / "rc"))
+    write(
+        tmp_path, {"a.yml": "dependencies: [a]", "b.yml": "channels: [b]\ndependencies: [a]", "rc": "channels: [lab]"}
+    )
+    with pytest.raises(BadRequest, match="add `channels`"):
+        packages_of(tmp_path, {"requirements": "a.yml"}, None, {})
+    assert packages_of(tmp_path, {"requirements": "b.yml"}, None, {}).pins["conda"]["channels"] == ["b"]

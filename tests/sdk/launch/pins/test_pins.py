@@ -80,7 +80,7 @@ def test_specifiers_mean_what_they_mean_to_packaging():
 
 
 def test_a_conda_environment_keeps_all_its_entries_and_gets_the_runs_python(tmp_path):
-    write(tmp_path, {"envs/environment.yml": CONDA, "envs/more.txt": ""})
+    write(tmp_path, {"envs/environment.yml": CONDA, "envs/more.txt": "", "envs/setup.py": ""})
 
     def read(version):
         settings = {"requirements": "envs/environment.yml", "python": version}

@@ -1,9 +1,8 @@
 """A run installs from the indexes that the submitter's shell names, and not their packages' public namesakes."""
 
-from pathlib import Path
-
-from orch.sdk.launch.settings.run_variables import variables_of
+from orch.sdk.launch.settings.run_variables import RunVariables, variables_of, with_indexes_of_script
 from tests.support.cases import cases
+from tests.support.projects import write
 
 PIP = {"PIP_INDEX_URL": "https://user:word@private.example/simple"}
 UV = {"UV_INDEX": "https://private.example/simple"}
@@ -14,9 +13,43 @@ UV = {"UV_INDEX": "https://private.example/simple"}
     requirements_get_pips_index=({"requirements": "req.txt"}, PIP | UV, PIP),
     requirements_get_uvs_index_without_one_of_pip=({"pip": ["featlib"]}, UV, UV),
     a_project_gets_uvs_index=({"project": "."}, PIP | UV, UV),
+    a_project_that_pip_installs=({"project": "old"}, PIP | UV, PIP),
     a_run_without_packages_gets_none=({}, PIP | UV, {}),
     an_empty_variable_is_no_index=({"pip": ["featlib"]}, {"PIP_INDEX_URL": ""}, {}),
     the_runs_own_index_wins=({"pip": ["featlib"], "env": {"UV_DEFAULT_INDEX": "https://own.example"}}, PIP, {}),
 )
-def test_indexes_of_the_shell(settings, shell, sent):
-    assert variables_of(settings, Path(), shell).secrets == sent
+def test_indexes_of_the_shell(tmp_path, settings, shell, sent):
+    write(tmp_path, {"pyproject.toml": "[project]", "old/setup.py": ""})
+    assert variables_of(settings, tmp_path, shell).secrets == sent
+
+
+def test_a_script_with_dependencies_gets_uvs_index(tmp_path):
+    write(tmp_path, {"inline.py": "# /// script\n# dependencies = ['a']\n# ///", "plain.py": ""})
+    assert with_indexes_of_script(RunVariables(), tmp_path / "inline.py", tmp_path, PIP | UV).secrets == UV
+    assert with_indexes_of_script(RunVariables(), tmp_path / "plain.py", tmp_path, PIP | UV).secrets == {}
+
+
+OF_PIP = {"PIP_EXTRA_INDEX_URL": "http://a.example http://b.example", "PIP_TRUSTED_HOST": "a.example"}
+OF_UV = {"UV_DEFAULT_INDEX": "https://mirror.example", "UV_INDEX": "lab=https://a.example"}
+
+
+@cases(
+    "settings, shell, sent",
+    for_pip=({"pip": ["a"]}, {}, OF_PIP),
+    beside_a_variable=({"pip": ["a"]}, PIP, PIP | OF_PIP),
+    for_uv=({"project": "."}, {}, OF_UV),
+    not_for_a_project_with_an_index=({"project": "own"}, {}, {}),
+    not_for_a_run_with_an_index=({"pip": ["a"], "env": {"PIP_INDEX_URL": "https://own.example"}}, {}, {}),
+    not_for_a_run_without_configuration=({"project": ".", "env": {"UV_NO_CONFIG": "1"}}, {}, {}),
+)
+def test_indexes_of_the_users_files(tmp_path, settings, shell, sent):
+    pip = "[global]\nextra-index-url =\n  http://a.example\n  http://b.example\ntrusted-host = a.example"
+    uv = """index = [
+        {name = "lab", url = "https://a.example"},
+        {name = "cuda", url = "https://b.example", explicit = true},
+        {url = "https://mirror.example", default = true},
+    ]"""
+    write(tmp_path, {"pip/pip.conf": pip, "pip/pip.ini": pip, "uv/uv.toml": uv, "pyproject.toml": "[project]"})
+    write(tmp_path, {"own/pyproject.toml": "[project]\n[[tool.uv.index]]\nurl = 'https://own.example'"})
+    directories = dict.fromkeys(("XDG_CONFIG_HOME", "APPDATA"), str(tmp_path))
+    assert variables_of(settings, tmp_path, shell | directories).secrets == sent
