@@ -39,10 +39,11 @@ def batch_command(plan: SlurmPlan, command: Sequence[str], local: str) -> list[s
     code = f"import sys; sys.path.insert(0, {root!r}); from {__package__}.commands import main; sys.exit(main())"
     start = [sys.executable, "-I", "-S", "-c", code]
     os.makedirs(f"{local}/{OWN}/slurm/bin", exist_ok=True)
+    shell = "/bin/sh" if os.path.exists("/bin/sh") else shutil.which("bash")  # an image may have only bash
     absent = [name for name in ("module", "ml", "conda") if not shutil.which(name)]
     for name in ("srun", "scontrol", "sbatch", REJECT, *absent):
         with open(f"{local}/{OWN}/slurm/bin/{name}", "w") as file:
-            file.write(f'#!/bin/sh\nexec {shlex.join(start)} {name} "$@"\n')
+            file.write(f'#!{shell}\nexec {shlex.join(start)} {name} "$@"\n')
         os.chmod(file.name, 0o755)
     with open(f"{local}/{OWN}/slurm/{PLAN_FILE}", "w") as file:
         json.dump(plan, file)

@@ -62,7 +62,7 @@ def _wrapped(found: WrittenCommand, number: int, text: str, ignored: Collection[
     # A `||` after `source` would suspend `set -e` in that file, and sh exits at a missing file in any case.
     exists = f"test -e {found.written[1]}" if "/" in first else f"command -v {found.written[1]} >/dev/null"
     if first == "activate" and found.words[2:]:  # conda's program, and not that of the run's virtual environment
-        exists = "test -e $(dirname $(command -v activate || echo .))/conda"
+        exists = "test -f $(found=$(command -v activate); echo ${found%/activate})/conda"
     if is_optional:
         return f"{{ ! {exists} || {command}; }}"
     return f"{{ {exists} || {fallback}; {command}; }}"
