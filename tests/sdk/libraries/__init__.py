@@ -1,0 +1,1 @@
+"""Other libraries that run their work on the cluster."""

@@ -1,0 +1,105 @@
+"""`hydra/launcher=orch` leaves the files and the exit code that Hydra's own launcher leaves."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+from tests.sdk.programs import write
+
+pytestmark = pytest.mark.slow
+
+PROJECT = {
+    "config.yaml": "rate: 1\nscaled: ${times_ten:${rate}}\nowner: ${oc.env:SWEEP_OWNER,nobody}\n",
+    "offset.txt": "5",
+    "model.py": "def loss(rate):\n    return 12 // rate\n",
+    "train.py": """
+import logging
+from pathlib import Path
+
+import hydra
+from hydra.core.hydra_config import HydraConfig
+from omegaconf import OmegaConf
+
+import model
+
+OmegaConf.register_resolver("times_ten", lambda value: 10 * value)
+
+
+@hydra.main(config_path=".", config_name="config")
+def main(config):
+    logging.getLogger().info("training at %s", config.rate)
+    offset = Path(hydra.utils.to_absolute_path("offset.txt")).read_text()
+    result = f"{model.loss(config.rate)} {config.scaled} {offset} {config.owner}"
+    Path(HydraConfig.get().runtime.output_dir, "result.txt").write_text(result)
+
+
+main()
+""",
+}
+ON_THE_CLUSTER = ("hydra/launcher=orch", "hydra.launcher.cpus=0.1", "+hydra.launcher.memory=300MiB")
+
+
+@pytest.fixture
+def project(tmp_path):
+    write(tmp_path / "project", PROJECT)
+    return tmp_path / "project"
+
+
+@pytest.fixture
+def multirun(running, project, cache):
+    def multirun(*overrides, **variables):
+        connection = {"ORCH_ADDR": running.address, "NOMAD_TOKEN": running.cluster.client.token}
+        command = [sys.executable, "train.py", "--multirun", *overrides]
+        environment = os.environ | connection | variables
+        return subprocess.run(command, cwd=project, env=environment, capture_output=True, text=True, timeout=300)
+
+    return multirun
+
+
+def results(directory):
+    return {path.parent.name: path.read_text() for path in directory.rglob("result.txt")}
+
+
+def names(directory):
+    return {path.relative_to(directory) for path in directory.rglob("*")}
+
+
+@pytest.mark.parametrize(
+    "place, chdir", [("sweep", "false"), ("{project}/sweep", "true"), ("{project}/../outside", "false")]
+)
+def test_the_directories_come_back_as_a_local_multirun_leaves_them(multirun, project, place, chdir):
+    place = place.format(project=project)
+    sweep = ("rate=2,3", f"hydra.job.chdir={chdir}")
+    assert multirun(*sweep, "hydra.sweep.dir=local").returncode == 0
+    done = multirun(*sweep, f"hydra.sweep.dir={place}", *ON_THE_CLUSTER)
+    assert done.returncode == 0, done.stderr
+    assert results(project / place) == {"0": "6 20 5 nobody", "1": "4 30 5 nobody"}
+    assert names(project / place) == names(project / "local")
+    assert "training at 3" in (project / place / "1/train.log").read_text()
+    assert not list(project.glob("multirun*"))
+
+
+def test_a_failed_job_fails_the_multirun_and_all_directories_come_back(multirun, project):
+    done = multirun("rate=0,4", *ON_THE_CLUSTER)
+    assert done.returncode == 1
+    assert "ZeroDivisionError" in done.stderr
+    assert results(project / "multirun") == {"1": "3 40 5 nobody"}
+    (log,) = project.glob("multirun/*/*/0/train.log")
+    assert "training at 0" in log.read_text()
+
+
+def test_a_variable_that_the_config_reads_is_passed_or_the_multirun_is_rejected(multirun, project):
+    done = multirun(*ON_THE_CLUSTER, SWEEP_OWNER="team")
+    assert done.returncode == 1
+    assert "'hydra.launcher.secrets=[SWEEP_OWNER]'" in done.stderr
+    done = multirun(*ON_THE_CLUSTER, "hydra.launcher.secrets=[SWEEP_OWNER]", SWEEP_OWNER="team")
+    assert results(project / "multirun") == {"0": "12 10 5 team"}, done.stderr
+
+
+def test_a_key_that_is_no_setting_is_rejected(multirun):
+    done = multirun(*ON_THE_CLUSTER, "hydra.launcher.memroy=1GiB")
+    assert done.returncode == 1
+    assert "memroy" in done.stderr
+    assert "memory" in done.stderr.rpartition("memroy")[2]
