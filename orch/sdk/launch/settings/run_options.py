@@ -308,9 +308,13 @@ class RunOptions:
 
     def _with_secret_names(self, plan: Plan, variables: RunVariables) -> tuple[Plan, RunVariables]:
         """Also withhold the requirements' credentials, and tell the task what to redact. Raises: BadRequest."""
-        if not self.job.get("regions"):
-            plan, variables = withhold_requirements(plan, variables)
-            variables.check(has_regions=False)
+        plan, variables = withhold_requirements(plan, variables)
+        if variables.secrets and self.job.get("regions"):  # any other secret has been rejected already
+            raise BadRequest(
+                "the login or the query of a URL in pip is a secret, and a run's secrets are stored in one region: "
+                "omit regions, or put the credentials into the nodes' /etc/pip.conf"
+            )
+        variables.check(has_regions=False)
         if variables.secrets:
             plan = {**plan, "secrets": sorted(variables.secrets)}
         return plan, variables

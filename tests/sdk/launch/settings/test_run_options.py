@@ -160,6 +160,7 @@ def test_a_setting_reaches_the_job(run, settings, expected):
     the_whole_directory_as_an_input=({"inputs": ["corpus:."]}, BadRequest, "not that directory itself"),
     the_whole_directory_is_published=({"publish": ["model:."]}, BadRequest, "not that directory itself"),
     secrets_in_regions=({"secrets": {"A": "b"}, "regions": ["east", "west"]}, BadRequest, "secrets are stored in one"),
+    a_login_in_regions=({"pip": ["a @ https://me:word@a.invalid/a.whl"], "regions": ["east"]}, BadRequest, "the login"),
     resuming_in_regions=({"resume": "run", "regions": ["east", "west"]}, BadRequest, "checkpoint is stored in one"),
     an_empty_job_id=({"resume": ""}, TypeError, "resume is an earlier run"),
     a_number_to_resume=({"resume": 3}, TypeError, "resume is an earlier run"),
