@@ -65,6 +65,7 @@ if TYPE_CHECKING:
     from orch.sdk.endpoint.serving import serve as serve
     from orch.sdk.function.functions import function as function
     from orch.sdk.function.results import RemoteError as RemoteError
+    from orch.sdk.kept_worker.executor import Executor as Executor
     from orch.sdk.runs import run_command as run_command
     from orch.sdk.runs import run_script as run_script
     from orch.task.saving import save_complete as save_complete
@@ -106,6 +107,7 @@ _HOMES: Final = {
     "EndpointHandle": "orch.sdk.endpoint.endpoints",
     "endpoint": "orch.sdk.endpoint.endpoints",
     "serve": "orch.sdk.endpoint.serving",
+    "Executor": "orch.sdk.kept_worker.executor",
     "function": "orch.sdk.function.functions",
     "run_command": "orch.sdk.runs",
     "run_script": "orch.sdk.runs",
@@ -132,6 +134,7 @@ __all__ = [
     "Device",
     "Driver",
     "EndpointHandle",
+    "Executor",
     "Forbidden",
     "Group",
     "HTTPCheck",

@@ -23,6 +23,8 @@ EXCEPTIONS_LEVEL: Final = 7
 """From this level on, the servers store the exceptions that tasks and calls report."""
 CANCELLED_RANGES_LEVEL: Final = 7
 """From this level on, a call log has one record for a range of cancelled items."""
+POOL_LEVEL: Final = 7
+"""From this level on, a pool's calls are submitted and claimed in batches, and its workers follow its calls."""
 ADDED: Final[frozenset[str]] = frozenset(
     {
         "ClusterIdentity.tls_index",

@@ -13,7 +13,7 @@ from orch.model.runs.calls import PrintedOutput
 from orch.sdk.function import function_runs
 from orch.sdk.jobs.handle import JobHandle
 from orch.sdk.jobs.interrupts import continues
-from orch.sdk.kept_worker import kept_workers, leases
+from orch.sdk.kept_worker import kept_workers, leases, submissions
 from orch.sdk.kept_worker.kept_call import KeptCall, OutputCursor
 from orch.sdk.launch import retries
 from orch.sdk.launch.functions.bindings import FIRST_PREFIX
@@ -109,7 +109,7 @@ def test_large_arguments_are_blobs(servers, monkeypatch):
     def put_blob(name, part, **_):
         return SimpleNamespace(send=lambda _: servers.blobs.update({name: part}))
 
-    monkeypatch.setattr(kept_workers.api, "put_blob", put_blob)
+    monkeypatch.setattr(submissions.api, "put_blob", put_blob)
     arguments = b"a" * (4 << 20) + b"b"
     servers.submit("a", arguments=arguments)
     assert (servers.jobs["job0"] == [FIRST_PREFIX + arguments], len(servers.blobs)) == (True, 2)

@@ -151,8 +151,8 @@ def test_what_needs_a_new_worker_if_it_is_set_again(kept, main, caplog, statemen
 def sent(monkeypatch):
     """The pickle of each call, which this process can load as a new process of the worker would."""
     pickles = []
-    add_call = kept_workers._add_call
-    monkeypatch.setattr(kept_workers, "_add_call", lambda job, data: pickles.append(data) or add_call(job, data))
+    add_calls = kept_workers.add_calls
+    monkeypatch.setattr(kept_workers, "add_calls", lambda job, calls: pickles.extend(calls) or add_calls(job, calls))
     monkeypatch.setattr(kept_state, "_newest", None)
     monkeypatch.setattr(kept_state, "WARNINGS", [])
     return pickles

@@ -389,6 +389,8 @@ class CallRequest(Record):
     closes: bool = False
     cancels: tuple[CancelledItems, ...] = ()
     """A request to fail these items of an array, unless they have finished."""
+    withdraws: tuple[int, ...] = ()
+    """A request to cancel those of these calls of a pool that no worker has claimed."""
     takes_ranges: bool = False
     """The reader wants cancelled items as ranges."""
 

@@ -5,8 +5,8 @@ its own state. What may be large is a second blob, which is committed together w
 
 | Blob | Holds | Lasts |
 |---|---|---|
-| `ENTRY` | a call's key, claims, and which calls have succeeded or failed | as long as the job |
-| `ENTRY.arguments` | the arguments of the entry's submission | until the call has an outcome |
+| `ENTRY` | a submission's key, claims, and which calls have succeeded or failed | as long as the job |
+| `ENTRY.arguments` | the arguments of the entry's submission | until all its calls have outcomes |
 | `ENTRY.report` | the whole entry, if its outcomes and its output are too large for `ENTRY` | as long as the job |
 
 No route takes a blob name with a dot, so only the leader reads and writes the second blobs.
@@ -20,12 +20,16 @@ from typing import Final
 from msgspec.structs import replace
 
 from orch.core.run_data.chunks import INLINE_BYTES
-from orch.model.encoding.codec import pack
-from orch.model.runs.calls import LOG_PREFIX, CancelledItems, LogEntry, Outcome
+from orch.model.encoding.codec import pack, unpack
+from orch.model.runs.calls import LOG_PREFIX, CancelledItems, LogEntry, Outcome, Submission
 
 INLINE_CALL_BYTES: Final = 256
 """An entry whose outcomes are no larger on average is a part of its record in the Raft log."""
 CLAIM_BYTES: Final = 5
+STATUS_BYTES: Final = 24
+"""An outcome without its contents is no larger."""
+INLINE_POOL_CALLS: Final = 32
+"""A pool can make millions of calls, so the outcomes of a larger batch stay out of the servers' memory."""
 
 
 def arguments_name(entry_name: str) -> str:
@@ -46,11 +50,30 @@ def inline_bytes(entry: LogEntry) -> int:
     return INLINE_BYTES + INLINE_CALL_BYTES * len(entry.outcomes) + CLAIM_BYTES * len(entry.holding)
 
 
+def inline_pool_bytes(entry: LogEntry) -> int:
+    """As `inline_bytes`, for the blobs of `split`."""
+    calls = len(entry.outcomes)
+    outcome_bytes = INLINE_CALL_BYTES * min(calls, INLINE_POOL_CALLS) + STATUS_BYTES * calls
+    return INLINE_BYTES + outcome_bytes + CLAIM_BYTES * len(entry.holding)
+
+
 def without_contents(entry: LogEntry) -> LogEntry:
     """All that a replay needs of an entry."""
-    outcomes = tuple(replace(outcome, head=b"") for outcome in entry.outcomes)
-    submission = entry.submission and replace(entry.submission, arguments=b"")
+    outcomes = tuple(
+        Outcome(call=outcome.call, is_error=outcome.is_error, attempt=outcome.attempt) for outcome in entry.outcomes
+    )
+    submission = entry.submission and replace(entry.submission, arguments=b"", more_arguments=())
     return replace(entry, outcomes=outcomes, submission=submission, output=None)
+
+
+def arguments_blob(submission: Submission) -> bytes:
+    """A single call's head, or else the list of all heads."""
+    return pack((submission.arguments, *submission.more_arguments)) if submission.count > 1 else submission.arguments
+
+
+def heads_in(blob: bytes, count: int) -> tuple[bytes, ...]:
+    """The inverse of `arguments_blob`, for a submission of `count` calls."""
+    return unpack(blob, tuple[bytes, ...]) if count > 1 else (blob,)
 
 
 def cancelled_outcomes(cancelled: Iterable[CancelledItems], start: int, end: int) -> list[Outcome]:
@@ -66,8 +89,8 @@ def cancelled_outcomes(cancelled: Iterable[CancelledItems], start: int, end: int
 def split(name: str, entry: LogEntry) -> dict[str, bytes]:
     """The blobs that store an entry of a kept worker's log, by name."""
     if entry.submission is not None:
-        return {name: pack(without_contents(entry)), arguments_name(name): entry.submission.arguments}
+        return {name: pack(without_contents(entry)), arguments_name(name): arguments_blob(entry.submission)}
     whole = pack(entry)
-    if len(whole) <= inline_bytes(entry):
+    if len(whole) <= inline_pool_bytes(entry):
         return {name: whole}
     return {name: pack(without_contents(entry)), report_name(name): whole}

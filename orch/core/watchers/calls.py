@@ -68,8 +68,9 @@ class CallQueue:
     `decide` changes nothing, and returns a log entry. `apply` takes that entry once the entry is durable.
     """
 
-    def __init__(self, total: int) -> None:
+    def __init__(self, total: int, *, is_pool: bool = False) -> None:
         self.total = total
+        self._is_pool = is_pool
         self.round = 0
         self.succeeded = 0
         self.failed = 0
@@ -98,6 +99,10 @@ class CallQueue:
     def is_open(self, call: int) -> bool:
         """Whether the call has no outcome that counts in this round."""
         return 0 <= call < self.total and self._states[call] == _OPEN
+
+    def has_open(self, calls: range) -> bool:
+        """Whether any of these consecutive calls is open."""
+        return self._states.find(_OPEN, calls.start, calls.stop) >= 0
 
     @property
     def open_calls(self) -> int:
@@ -165,7 +170,8 @@ class CallQueue:
     def _batch_size(self, want: int, workers: int) -> int:
         """How many new claims a worker gets. Batches shrink towards the end, so that all workers finish together."""
         half_share = self.open_calls // (2 * max(workers, 1)) + 1
-        limit = max(half_share, want // MAX_SHRINK)
+        # The speed of a pool's earlier calls says nothing about a burst of new calls, which may be of any function.
+        limit = half_share if self._is_pool else max(half_share, want // MAX_SHRINK)
         return max(min(want, limit, MAX_BATCH), 0)
 
     def _available(self, standing_of: StandingOf) -> Iterator[int]:
@@ -184,8 +190,8 @@ class CallQueue:
         """Take the next entry of the log."""
         self.begin(entry.round)
         if entry.submission is not None:
-            self.total += 1
-            self._states.append(_OPEN)
+            self.total += entry.submission.count
+            self._states += bytes([_OPEN]) * entry.submission.count
         is_error = {outcome.call: outcome.is_error for outcome in entry.outcomes if not outcome.attempt}
         for call in filter(self.is_open, is_error):
             if is_error[call]:

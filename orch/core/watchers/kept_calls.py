@@ -1,31 +1,35 @@
-"""Decides how long a kept worker stays, and whether its job takes another call.
+"""Decides how long the workers of a pool stay, and whether its job takes further calls.
 
-A job with `keep_warm` starts without calls. Its caller adds each call to the job's call log, and `calls.py` hands the
-calls out as it does those of a map. The log is *open* until an entry closes it. A closed log takes no call, so its
-worker exits once all calls have outcomes, and the caller starts a new job. Both decisions are entries of one log, so no
-call is accepted for a worker that was told to leave.
+A *pool* is the job of an executor, or of a function with `keep_warm`, which has one worker. It starts without calls.
+Its caller adds calls to the job's call log, and `calls.py` hands them out as it does those of a map. Each worker
+leaves once it has been idle for `keep_warm`, and the last worker's leaving *closes* the log. A closed log takes no
+call, so the caller starts a new job. Both decisions are entries of one log, so no call is accepted for a job that was
+told to end.
 
 Example: with `keep_warm="60s"`, a call finishes at 0 s. A call at 50 s finds the worker, and finishes at 51 s. The log
 closes at 111 s, or at any earlier moment at which a waiting job would fit without the worker.
 
-A worker *retires* after half of its time limit, and when its node drains: its job takes no further call, and the worker
-leaves once it is idle. Otherwise the limit or the drain's deadline would end whichever short call of a loop runs then.
+A worker *retires* after half of its time limit, and when its node drains: it leaves once it is idle, and a pool of one
+takes no further call. Otherwise the limit or the drain's deadline would end whichever short call of a loop runs then.
 After half of its time limit, the worker also leaves the open calls to a replacement (`kept_replacement.py`).
 """
 
 from __future__ import annotations
 
 import math
+from bisect import bisect_right
 from collections.abc import Iterable
+from operator import attrgetter
 from typing import Final, NamedTuple, final
 
 from orch.core.state.snapshot import Snapshot
-from orch.core.watchers.calls import CallQueue
+from orch.core.watchers.calls import CallQueue, StandingOf
 from orch.model.allocs.alloc import Allocation
 from orch.model.jobs.job import DEAD, Job
-from orch.model.runs.calls import MAX_CALLS, LogEntry, Outcome, Submission
+from orch.model.runs.calls import MAX_CALLS, MAX_POOL_CALLS, LogEntry, Outcome, Submission
 from orch.model.values import SECOND
 from orch.task.calls import heads
+from orch.task.calls.heads import CANCELLED
 
 FIRST_CALL_SECONDS: Final = 60.0
 """The caller registers the job before it sends the first call, and may have large arguments to upload in between."""
@@ -58,43 +62,70 @@ def seconds_to_half_limit(state: Snapshot, worker: Allocation, *, now: int) -> f
     return max((worker.create_time + group.max_run_duration // 2 - now) / SECOND, 0.0)
 
 
-class AcceptedCall(NamedTuple):
-    """The name of the entry that has added a call, and the call's key. They name the blobs of its arguments."""
+class Accepted(NamedTuple):
+    """A submission in the log. The entry's name and the key name the blobs of its arguments."""
 
     entry: str
     key: str
+    calls: range
 
 
 @final
 class KeptCalls:
-    """What the log of a job with `keep_warm` has besides claims and outcomes. Times are monotonic seconds."""
+    """What the log of a pool has besides claims and outcomes. Times are monotonic seconds."""
 
     def __init__(self, queue: CallQueue, keep_seconds: float, now: float) -> None:
         self.is_closed = False
-        self.calls_by_key: dict[str, int] = {}
-        self.submissions: list[AcceptedCall] = []
-        """By position."""
-        self.reports: dict[int, str] = {}
-        """For each finished call, the name of the entry with its newest outcome."""
+        self.by_key: dict[str, Accepted] = {}
+        self.submissions: list[Accepted] = []
+        """In the order of their calls."""
+        self.reports: list[str] = []
+        """For each call, the name of the entry with its outcome; empty while the call is open."""
         self.queue = queue
         self._keep_seconds = keep_seconds
         self._active_at = now
         """A new leader starts the time again, because entries have no clock."""
+        self._idle_since: dict[str, float] = {}
+        """By worker."""
 
     def apply(self, name: str, entry: LogEntry, now: float) -> None:
         """Take the next entry of the log, which the queue takes too."""
         if entry.submission is not None:
-            self.calls_by_key[entry.submission.key] = len(self.submissions)
-            self.submissions.append(AcceptedCall(name, entry.submission.key))
+            first = len(self.reports)
+            accepted = Accepted(name, entry.submission.key, range(first, first + entry.submission.count))
+            self.by_key[accepted.key] = accepted
+            self.submissions.append(accepted)
+            self.reports += [""] * len(accepted.calls)
         for outcome in entry.outcomes:
-            self.reports[outcome.call] = name
+            if 0 <= outcome.call < len(self.reports):
+                self.reports[outcome.call] = name
+        if entry.outcomes:
             self._active_at = now
+        if entry.outcomes or entry.holding:
+            self._idle_since.pop(entry.worker, None)
         self.is_closed = self.is_closed or entry.closes
 
-    def finished(self, calls: Iterable[int]) -> list[AcceptedCall]:
-        """Those of these calls that have an outcome, and so no longer need their arguments."""
+    def submission_of(self, call: int) -> Accepted:
+        return self.submissions[bisect_right(self.submissions, call, key=attrgetter("calls.start")) - 1]
+
+    def finished(self, calls: Iterable[int]) -> list[Accepted]:
+        """The submissions of these calls that have no open call, and so no longer need their arguments."""
+        submissions: list[Accepted] = []
+        for call in sorted(calls):
+            if 0 <= call < self.queue.total and not (submissions and call in submissions[-1].calls):
+                submissions.append(self.submission_of(call))
+        return [accepted for accepted in submissions if not self.queue.has_open(accepted.calls)]
+
+    def waiting_calls(self, standing_of: StandingOf) -> int:
+        """How many open calls no running worker has claimed."""
+        return self.queue.open_calls - self.queue.claimed(standing_of)
+
+    def decide_withdrawal(self, calls: Iterable[int]) -> LogEntry | None:
+        """The entry that cancels those of these calls that are open and unclaimed; None if there are none."""
         queue = self.queue
-        return [self.submissions[call] for call in calls if 0 <= call < queue.total and not queue.is_open(call)]
+        claimed = {call for worker in queue.claimants for call in queue.claims_of_worker(worker)}
+        outcomes = tuple(failure(call, CANCELLED) for call in sorted(set(calls) - claimed) if queue.is_open(call))
+        return LogEntry(round=queue.round, outcomes=outcomes) if outcomes else None
 
     @property
     def expects_calls(self) -> bool:
@@ -103,29 +134,31 @@ class KeptCalls:
 
     @property
     def is_idle(self) -> bool:
-        """Whether the worker only waits for a further call."""
+        """Whether the workers only wait for a further call."""
         return not self.is_closed and not self.queue.open_calls
 
     def decide_submission(
         self, submission: Submission, job: Job, waiting_worker: str, *, is_retired: bool = False
     ) -> LogEntry | None:
-        """The entry that adds a call; None if the caller must start a new job.
+        """The entry that adds calls; None if the caller must start a new job.
 
-        The same entry gives the call to a live worker that waits for one, which saves the write of a claim.
+        The same entry gives the first call to a live worker that waits for one, which saves the write of a claim.
         """
         queue = self.queue
         # A job that fails before its first call takes that call, so that the caller learns the reason from the result.
         has_ended = job.stop or ((job.status == DEAD or is_retired) and queue.total > 0)
-        if self.is_closed or has_ended or queue.total >= MAX_CALLS:
+        is_full = len(self.submissions) >= MAX_CALLS or queue.total + submission.count > MAX_POOL_CALLS
+        if self.is_closed or has_ended or is_full:
             return None
-        if waiting_worker and not queue.open_calls:
+        if waiting_worker and waiting_worker not in queue.claimants and not self.waiting_calls(lambda _: "live"):
             return LogEntry(round=queue.round, submission=submission, worker=waiting_worker, holding=(queue.total,))
         return LogEntry(round=queue.round, submission=submission)
 
-    def seconds_left(self, now: float, *, is_wanted: bool, retires_in: float = math.inf) -> float:
+    def seconds_left(self, worker: str, now: float, *, is_wanted: bool, retires_in: float = math.inf) -> float:
         """How much longer an idle worker stays. `is_wanted`: a waiting job needs what the worker holds."""
         if not self.queue.total:
             return max(self._active_at + FIRST_CALL_SECONDS - now, 0.0)
         if is_wanted:
             return 0.0
-        return max(min(self._active_at + self._keep_seconds - now, retires_in), 0.0)
+        idle_since = self._idle_since.setdefault(worker, self._active_at)
+        return max(min(idle_since + self._keep_seconds - now, retires_in), 0.0)

@@ -10,6 +10,8 @@ from orch.model.runs.calls import LOG_PREFIX, VALUES_PREFIX
 
 REPLACE: Final = DesiredTransition(reschedule=True, force_reschedule=True)
 """Has the reconciler replace a worker once it is terminal, even if it has not failed."""
+DO_NOT_REPLACE: Final = DesiredTransition(reschedule=False, force_reschedule=False)
+"""Takes that mark back."""
 
 
 def is_to_be_replaced(worker: Allocation) -> bool:

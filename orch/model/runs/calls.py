@@ -14,7 +14,9 @@ from orch.task.items.item_record import Head
 INLINE_ARGUMENT_BYTES: Final = 64 << 10
 """Larger arguments of a kept worker's call are blobs, which do not pass through the leader's event loop."""
 MAX_CALLS: Final = 100_000
-"""Of a map, whose caller pickles the arguments of every call, and of a kept worker, whose log a leader replays."""
+"""Of a map, whose caller pickles the arguments of every call, and of a pool's submissions, which a leader replays."""
+MAX_POOL_CALLS: Final = 1 << 20
+"""In one job of a pool. A new leader replays about 16 bytes for each call."""
 MAX_ITEMS: Final = 4_000_000
 MAX_KEEP_SECONDS: Final = 24 * 3600
 """A worker that a forgotten notebook has left must not stay for weeks on a quiet cluster."""
@@ -40,6 +42,15 @@ def item_slot(call: int) -> str:
     return f"item-{call}"
 
 
+class PrintedOutput(Record):
+    """What a kept worker's call has printed: the end of each stream, and the size of the whole stream."""
+
+    stdout: bytes = b""
+    stdout_size: int = 0
+    stderr: bytes = b""
+    stderr_size: int = 0
+
+
 class Outcome(Record):
     """A call's pickled value or its traceback. `head` holds the data or names its parts; servers never unpickle it."""
 
@@ -50,6 +61,16 @@ class Outcome(Record):
     """The attempt of a gang. Such an outcome is provisional: the job's end decides which one counts."""
     exception: str = ""
     """The exception or the exit message that has ended the call, as the call's process has reported it."""
+    raised: bytes = b""
+    """That exception as a pickle, for the caller to raise."""
+    output: PrintedOutput | None = None
+    """What a pool's call has printed. Below `POOL_LEVEL`, the exchange and the log entry have it instead."""
+
+    @property
+    def size(self) -> int:
+        """About the bytes that the outcome takes in a page."""
+        printed = len(self.output.stdout) + len(self.output.stderr) if self.output else 0
+        return len(self.head) + len(self.raised) + printed + 1024
 
     @property
     def item_index(self) -> int | None:
@@ -89,22 +110,17 @@ def cancelled_item(call: int, index: int) -> Outcome:
 
 
 class Submission(Record):
-    """A call that is added to the job of a kept worker. A repeated `key` adds no call.
+    """Calls that are added to a pool's job, at consecutive positions. A repeated `key` adds no call.
 
-    `arguments` is a head, as in an outcome: the pickled arguments, or the names of their blobs.
+    `arguments` is a head, as in an outcome: the first call's pickled arguments, or the names of their blobs.
     """
 
     key: str = ""
     arguments: bytes = b""
-
-
-class PrintedOutput(Record):
-    """What a kept worker's call has printed: the end of each stream, and the size of the whole stream."""
-
-    stdout: bytes = b""
-    stdout_size: int = 0
-    stderr: bytes = b""
-    stderr_size: int = 0
+    more_arguments: tuple[bytes, ...] = ()
+    """Those of the further calls."""
+    count: int = 1
+    """The number of calls, which the log keeps for longer than their arguments."""
 
 
 class Exchange(Record):
@@ -139,7 +155,8 @@ class Grant(Record):
     level: int = 0
     """The cluster's feature level, which the task programs in stored uploads read."""
     arguments: bytes = b""
-    """For a kept worker: those of its one call, as in `Submission`."""
+    more_arguments: tuple[bytes, ...] = ()
+    """For a pool's worker: those of its first call and of its further calls, as in `Submission`."""
     cancelled: tuple[CancelledItems, ...] = ()
     """Those items of a cancellation that were open. After `MAX_RANGES` ranges, further items may still be open."""
 
@@ -184,6 +201,8 @@ class OutcomePage(Record):
     """In the page of a single call, which has at most that call's outcome, and is `claimed` while the call runs."""
     cancelled: tuple[CancelledItems, ...] = ()
     """For a reader that takes ranges. Any other reader gets an outcome for each of these items."""
+    running: tuple[int, ...] = ()
+    """The first claim of each worker of a pool."""
 
 
 def entry_name(head: str, term: int, count: int) -> str:

@@ -92,7 +92,7 @@ def _cancel_each(
     def outcome(call: int) -> Outcome:
         if is_array:
             return cancelled_item(call, by_call[call])
-        return Outcome(call=call, head=heads.inline(b"the call was cancelled\n"))
+        return Outcome(call=call, head=heads.inline(f"{heads.CANCELLED}\n".encode()))
 
     for batch in itertools.batched(list(by_call), MAX_BATCH, strict=False):
         for call in (

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Generator, Iterator
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast, overload
 
 from orch.model.errors import BadRequest
@@ -51,6 +51,10 @@ class CallResults[R](ABC):
     async def result_async(self, timeout: float | None = None, *, progress: bool | None = None) -> R:
         """As `result`."""
         return await self._awaited(lambda: self.result(timeout, progress=progress), "result()")
+
+    def __await__(self) -> Generator[Any, None, R]:
+        """`await job` is `await job.result_async()`."""
+        return self.result_async().__await__()
 
     async def _awaited[T](self, wait: Callable[[], T], method: str) -> T:
         """An interrupt reaches a coroutine as a cancellation, which carries no message to the user."""

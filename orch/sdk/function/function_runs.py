@@ -5,12 +5,13 @@ from __future__ import annotations
 import math
 import os
 from collections.abc import Callable, Iterable, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from orch.model.errors import BadRequest
 from orch.model.runs.calls import MAX_CALLS, MAX_KEEP_SECONDS
 from orch.model.spec.python.run_settings import FunctionSettings, rejected_by
 from orch.sdk import cluster, runs
+from orch.sdk.client.sync_client import Client
 from orch.sdk.jobs.handle import JobHandle
 from orch.sdk.launch.functions import bundle, global_sides
 from orch.sdk.launch.functions.arguments import Call
@@ -44,6 +45,13 @@ def options_of(settings: FunctionSettings) -> RunOptions:
     return RunOptions(settings, declared=FunctionSettings)
 
 
+def check_function(settings: FunctionSettings) -> None:
+    """As `options_of`, with a rule that an executor does not have."""
+    options_of(settings)
+    if settings.get("keep_warm") is not None and settings.get("reuse") is False:
+        raise TypeError("keep_warm keeps a worker's process between calls, so it cannot be combined with reuse=False")
+
+
 def _keep_seconds(settings: FunctionSettings) -> float:
     """Raises: TypeError."""
     given = settings.get("keep_warm")
@@ -57,8 +65,6 @@ def _keep_seconds(settings: FunctionSettings) -> float:
 
 def _check_keep_warm(settings: FunctionSettings) -> None:
     _keep_seconds(settings)
-    if settings.get("reuse") is False:
-        raise TypeError("keep_warm keeps a worker's process between calls, so it cannot be combined with reuse=False")
     for name in rejected_by("kept worker"):
         if settings.get(name):
             raise TypeError(
@@ -91,7 +97,7 @@ def start_map(
     return _start("map()", function, settings, owner, calls, min(max_parallel, len(calls)))
 
 
-def _prepare(method: str, settings: FunctionSettings) -> tuple[RunOptions, TaskEnvironment]:
+def prepare(method: str, settings: FunctionSettings) -> tuple[RunOptions, TaskEnvironment]:
     """The checked settings, and what the function's modules will find in the task."""
     if IN_CALL in os.environ and settings.get("cluster") is None and not cluster.is_named():
         raise BadRequest(nested_run_error(method))
@@ -113,7 +119,7 @@ def _plan(settings: FunctionSettings, paths: Sequence[str], calls: int, workers:
         "workers": workers,
         "paths": paths,
         "timeout": timeout_seconds(settings.get("timeout")),
-        "reuse": bool(settings.get("reuse")) or keeps_process,
+        "reuse": keeps_process if settings.get("reuse") is None else bool(settings.get("reuse")),
     }
     if calls != 1:
         plan["stop"] = item_stop(settings)
@@ -128,7 +134,7 @@ def _start(
     calls: Sequence[Call],
     workers: int,
 ) -> JobHandle:
-    run, environment = _prepare(method, settings)
+    run, environment = prepare(method, settings)
     uploaded = run.root if run.uploads_directory else None
     setup = settings.get("setup")
     code = bundle.pickle_calls(
@@ -140,33 +146,50 @@ def _start(
     return runs.start(run, getattr(function, "__name__", "function"), plan, code.entries)
 
 
+class PoolRun(NamedTuple):
+    """The job of a pool, ready to be started any number of times."""
+
+    code: bundle.Bundle
+    identify: Callable[[bundle.Bundle], str]
+    """The fingerprint that the job would have with this bundle."""
+    start: Callable[[], JobHandle]
+
+
+def client_of(settings: FunctionSettings) -> Client:
+    return (settings.get("cluster") or cluster.current()).client
+
+
+def pool_run(run: RunOptions, settings: FunctionSettings, code: bundle.Bundle, name: str, workers: int) -> PoolRun:
+    """For `keep_warm` and for an executor. `run` has the same `settings`."""
+    from orch.sdk.launch.functions.fingerprint import fingerprint  # most programs do without
+
+    client = client_of(settings)
+    code, run.variables = withhold(code, run.variables, os.environ)
+    run.kind = {"kept_worker": {"keep_warm": f"{math.ceil(_keep_seconds(settings) * 1000)}ms"}}
+    plan: Plan = {**_plan(settings, code.paths, calls=0, workers=workers), "keep_warm": True}
+    return PoolRun(
+        code, lambda given: fingerprint(run, given, client), lambda: runs.start(run, name, plan, code.entries)
+    )
+
+
 def _submit_to_kept_worker(
     function: Callable[..., Any], settings: FunctionSettings, owner: Owner, call: Call
 ) -> JobHandle:
     from orch.sdk.kept_worker import kept_workers  # most programs do without
-    from orch.sdk.launch.functions.fingerprint import fingerprint, settings_key
+    from orch.sdk.launch.functions.fingerprint import settings_key
 
-    run, environment = _prepare("submit()", settings)
-    uploaded = run.root if run.uploads_directory else None
+    run, environment = prepare("submit()", settings)
     setup = settings.get("setup")
-    client = (settings.get("cluster") or cluster.current()).client
-    worker = owner.worker_for(settings_key(run, client), setup, kept_workers.KeptWorker)
+    worker = owner.worker_for(settings_key(run, client_of(settings)), setup, kept_workers.KeptWorker)
     code, arguments = bundle.pickle_kept_call(
         function,
         call,
         setup=setup,
-        working_dir=uploaded,
+        working_dir=run.root if run.uploads_directory else None,
         environment=environment,
         first=owner.first_sources,
         earlier=worker.argument_uses,
     )
-    code, run.variables = withhold(code, run.variables, os.environ)
     name = getattr(function, "__name__", "function")
-
-    def start() -> JobHandle:
-        milliseconds = math.ceil(_keep_seconds(settings) * 1000)
-        run.kind = {"kept_worker": {"keep_warm": f"{milliseconds}ms"}}
-        plan: Plan = {**_plan(settings, code.paths, calls=0, workers=1), "keep_warm": True}
-        return runs.start(run, name, plan, code.entries)
-
-    return worker.submit(name, arguments, code.bindings, lambda: fingerprint(run, code, client), start)
+    pool = pool_run(run, settings, code, name, workers=1)
+    return worker.submit(name, arguments, pool.code.bindings, lambda: pool.identify(pool.code), pool.start)

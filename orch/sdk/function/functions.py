@@ -81,9 +81,9 @@ class Function[**P, R](RecognizedFunction):
 def _checked(settings: FunctionSettings) -> FunctionSettings:
     """A wrong setting is reported where it is written; a call that imports the module does not check it again."""
     if IN_CALL not in os.environ:
-        from orch.sdk.function.function_runs import options_of
+        from orch.sdk.function.function_runs import check_function
 
-        options_of(settings)
+        check_function(settings)
     return settings
 
 

@@ -17,6 +17,8 @@ from orch.model.errors import DataLost, NotFound, OrchError
 from orch.model.runs.calls import Outcome, OutcomePage
 from orch.sdk.array.item_results import Contents, Item
 from orch.sdk.client.sync_client import Client
+from orch.sdk.function.remote_errors import RemoteError as RemoteError
+from orch.sdk.function.remote_errors import joined
 from orch.sdk.launch.retries import RETRY_SECONDS, patiently
 from orch.task.calls import heads
 from orch.task.calls.pickling import loads
@@ -24,16 +26,15 @@ from orch.task.calls.pickling import loads
 log: Final = logging.getLogger("orch.sdk")
 
 
-class RemoteError(OrchError):
-    """A call raised an exception, crashed or did not finish.
-
-    `traceback` is the text from the task, `call` its position in a map.
-    """
-
-    def __init__(self, message: str, traceback: str = "", call: int = 0) -> None:
-        super().__init__(message)
-        self.traceback = traceback
-        self.call = call
+def _raised(outcome: Outcome) -> BaseException | None:
+    """None if the call has raised nothing, or if its exception cannot be unpickled here."""
+    if not outcome.raised:
+        return None
+    try:
+        error = loads(outcome.raised)
+    except Exception:  # any class may raise anything while it is unpickled
+        return None
+    return error if isinstance(error, BaseException) else None
 
 
 @dataclass
@@ -149,7 +150,21 @@ class OutcomeReader:
             ) from error
 
     def error(self, outcome: Outcome) -> RemoteError:
-        """The failure of a call or of an item."""
+        """The failure of a call or of an item, which is also of the class of the exception that a call has raised."""
+        remote, own = self._remote_error(outcome), _raised(outcome)
+        return remote if own is None else joined(own, remote)
+
+    def exception(self, outcome: Outcome) -> BaseException:
+        """The failure of a call as a process pool gives it: the very exception, with the traceback as its cause."""
+        from concurrent.futures.process import _RemoteTraceback  # slow; libraries look for this class
+
+        remote, own = self._remote_error(outcome), _raised(outcome)
+        if own is None:
+            return remote
+        object.__setattr__(own, "__cause__", _RemoteTraceback(str(remote)))  # the class may be frozen
+        return own
+
+    def _remote_error(self, outcome: Outcome) -> RemoteError:
         if outcome.item_index is not None:
             item = self.contents.item(outcome)
             message = f"item {item.index} of job {self.job_id!r} failed:\n{item.error}"

@@ -59,6 +59,13 @@ def gang_outcome(outcomes: Sequence[Outcome], state: responses.JobState) -> Outc
     return next((one for one in last if one.is_error), last[-1] if last and not has_failed else None)
 
 
+def end_of(state: responses.JobState) -> str:
+    """Why no more calls of the job will finish; empty while some may."""
+    if not state["IsFinished"]:
+        return ""
+    return goal_of(state, "complete")["Why"] or "all allocations have succeeded"
+
+
 class Sweep:
     """One wait for the calls of a run. It continues through an outage, and raises Timeout at its deadline."""
 
@@ -99,16 +106,10 @@ class Sweep:
             if (wait := until - time.monotonic()) <= 0 and not self._reader.page.has_more:
                 return
 
-    def _end_of(self, state: responses.JobState) -> str:
-        """Why no more calls will finish; empty while some may."""
-        if not state["IsFinished"]:
-            return ""
-        return goal_of(state, "complete")["Why"] or "all allocations have succeeded"
-
     def _outcomes(self) -> Iterator[Outcome | RemoteError]:
         """Each call's outcome as it arrives; at the end of the job, an error for each call without one."""
         for state in self._handle._watch("complete", self._timeout, self._begun, blocks=False):
-            reason = self._end_of(state)
+            reason = end_of(state)
             yield from self._new(0 if reason else min(self._begun + self._timeout - time.monotonic(), POLL_SECONDS))
             if len(self._seen) == self.total:
                 return

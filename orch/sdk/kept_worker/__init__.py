@@ -1,1 +1,6 @@
-"""Functions with `keep_warm`, whose calls share the job of a worker that waits for further calls."""
+"""Pools: jobs whose workers wait for the calls that this program adds.
+
+An executor (`executor.py`) has a pool of up to `max_workers`, and a function with `keep_warm` (`kept_workers.py`) has a
+pool of one. Both add calls through `submissions.py`, and hold their job through `leases.py`. A function's `submit`
+returns once its call is stored. An executor's returns at once, and `dispatcher.py` sends the calls in batches.
+"""

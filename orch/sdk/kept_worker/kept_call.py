@@ -17,7 +17,7 @@ from orch.model.runs.calls import Outcome, OutcomePage, PrintedOutput
 from orch.sdk.function import call_output
 from orch.sdk.function.call_results import R
 from orch.sdk.function.results import OutcomeReader, RemoteError
-from orch.sdk.function.sweeps import POLL_SECONDS, CallCounts, Sweep
+from orch.sdk.function.sweeps import POLL_SECONDS, CallCounts, Sweep, end_of
 from orch.sdk.jobs.handle import JobHandle
 from orch.sdk.jobs.interrupts import Interruptible
 from orch.sdk.jobs.job_text import command_for
@@ -82,7 +82,7 @@ class CallSweep(Sweep):
     def pages(self) -> Iterator[OutcomePage]:
         """Each state of the call, until the call has an outcome or the job has ended."""
         for state in self._handle._watch("complete", self._timeout, self._begun, blocks=False):
-            has_ended = bool(self._end_of(state))
+            has_ended = bool(end_of(state))
             page = self.page(0 if has_ended else POLL_SECONDS)
             yield page
             if page.outcomes or has_ended:

@@ -1,4 +1,4 @@
-"""The leader reads the arguments of a kept worker's open calls, and deletes those of its finished calls."""
+"""The leader reads the arguments of a pool's open calls, and deletes those of its finished calls."""
 
 from __future__ import annotations
 
@@ -8,19 +8,22 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from typing import Final, final
 
-from orch.core.run_data.call_blobs import arguments_name
+from orch.core.run_data.call_blobs import arguments_name, heads_in
 from orch.core.run_data.rules import MAX_DELETIONS
 from orch.core.state.run_data import stored
-from orch.core.watchers.kept_calls import AcceptedCall
+from orch.core.watchers.kept_calls import Accepted
 from orch.model.encoding.codec import unpack
 from orch.model.errors import OrchError
+from orch.model.run_data.names import ARGUMENTS_PREFIX
 from orch.model.run_data.stored import DataRecord, DataSweep, Owner, RecordKey
-from orch.model.runs.calls import INLINE_ARGUMENT_BYTES, LogEntry
+from orch.model.runs.calls import LogEntry
 from orch.server.consensus.replica import Replica
 from orch.server.run_data.store import RunDataStore
 
 BATCH_SECONDS: Final = 1.0
 """How long small arguments wait for their deletion, so that a loop of calls shares one write."""
+CACHED_SUBMISSIONS: Final = 8
+"""The workers share the calls of a submission, and claim the submissions in order."""
 
 
 @final
@@ -32,28 +35,38 @@ class CallArguments:
         self._store = store
         self._owner = owner
         self._is_current = is_current
+        self._cached: dict[str, tuple[bytes, ...]] = {}
         self._unneeded: list[RecordKey] = []
         self._has_large = asyncio.Event()
         self._deleting: asyncio.Task[None] | None = None
 
-    async def read(self, call: AcceptedCall) -> bytes:
+    async def read(self, submission: Accepted, call: int) -> bytes:
         """The head of an open call's arguments. Empty if they have no record. Raises: OrchError."""
-        arguments = await self._store.read(self._owner, arguments_name(call.entry))
-        if arguments is None and (data := await self._store.read(self._owner, call.entry)) is not None:
-            submission = unpack(data, LogEntry).submission  # an entry that is stored whole
-            arguments = submission.arguments if submission else None
-        return arguments or b""
+        heads = self._cached.get(submission.entry)
+        if heads is None:
+            heads = await self._heads(submission)
+            self._cached[submission.entry] = heads
+            if len(self._cached) > CACHED_SUBMISSIONS:
+                del self._cached[next(iter(self._cached))]
+        return heads[call - submission.calls.start] if heads else b""
 
-    def free(self, calls: Iterable[AcceptedCall]) -> None:
+    async def _heads(self, submission: Accepted) -> tuple[bytes, ...]:
+        if (blob := await self._store.read(self._owner, arguments_name(submission.entry))) is not None:
+            return heads_in(blob, len(submission.calls))
+        data = await self._store.read(self._owner, submission.entry)
+        whole = None if data is None else unpack(data, LogEntry).submission  # an entry that is stored whole
+        return (whole.arguments,) if whole and whole.arguments else ()
+
+    def free(self, calls: Iterable[Accepted]) -> None:
         """Delete the arguments of calls whose outcomes are durable. A new leader deletes what this leader leaves."""
         for record in itertools.chain.from_iterable(map(self._records_of, calls)):
             self._unneeded.append(record.key)
-            if record.content.size > INLINE_ARGUMENT_BYTES:  # the next call may need the namespace's quota
-                self._has_large.set()
+            if record.name.startswith(ARGUMENTS_PREFIX):
+                self._has_large.set()  # the next call may need the namespace's quota
         if self._unneeded and (self._deleting is None or self._deleting.done()):
             self._deleting = self._store.spawn(self._delete())
 
-    def _records_of(self, call: AcceptedCall) -> Iterator[DataRecord]:
+    def _records_of(self, call: Accepted) -> Iterator[DataRecord]:
         if (head := self._store.record(self._owner, arguments_name(call.entry))) is not None:
             yield head
         yield from stored.argument_parts(self._replica.store.snapshot(), self._owner, call.key)

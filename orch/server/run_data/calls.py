@@ -4,7 +4,8 @@ An entry's name (`entry_name`) is higher than every stored name, and is never wr
 predecessor, because an entry whose write timed out may still be committed. A new leader follows the chain from the
 highest name.
 
-The job of a kept worker has the same log, to which its caller adds calls (`core/watchers/kept_calls.py`).
+A pool, the job of an executor or of a function with `keep_warm`, has the same log, to which its caller adds calls
+(`core/watchers/kept_calls.py`).
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ from orch.model.encoding.codec import pack, unpack
 from orch.model.errors import BadRequest, DataLost, DiskFull, NoLeader, NotFound, OrchError, Unavailable
 from orch.model.jobs.job import Job
 from orch.model.jobs.run import KeptWorkerRun
-from orch.model.levels import EXCEPTIONS_LEVEL
+from orch.model.levels import EXCEPTIONS_LEVEL, POOL_LEVEL
 from orch.model.method import Method, R
 from orch.model.run_data.stored import DataSweep, JobKey, Owner
 from orch.model.runs.arrays import REPLACE
@@ -65,7 +66,7 @@ from orch.server.consensus.replica import Replica
 from orch.server.rpc.router import Router
 from orch.server.run_data import item_outputs, item_publishing, stored_outcomes
 from orch.server.run_data.call_arguments import CallArguments
-from orch.server.run_data.idle_workers import IdleWorker
+from orch.server.run_data.idle_workers import IdleWorkers
 from orch.server.run_data.store import RunDataStore
 from orch.server.run_data.stored_outcomes import StoredPage
 from orch.server.run_data.worker_counts import WorkerCount
@@ -77,6 +78,8 @@ CALL_SECONDS: Final = 45.0
 MAX_WAIT_SECONDS: Final = 10.0
 """The longest time for which the leader holds a request, well below `CALL_SECONDS`."""
 PAGE_BYTES: Final = 4 << 20
+GRANT_BYTES: Final = 1 << 20
+"""A pool's worker gets the arguments of further calls only below this size."""
 _WITHIN: Final = "~"
 """In a cursor, this precedes the number of an entry's cancelled items that the reader has."""
 SETTLE_SECONDS: Final = 3.0
@@ -104,18 +107,18 @@ class _Log:
     publishing: asyncio.Task[None] | None = None
     checking_outputs: asyncio.Task[str] | None = None
     """Both outlast the request that started them, which may time out first."""
-    kept: IdleWorker | None = None
+    kept: IdleWorkers | None = None
     arguments: CallArguments | None = None
-    """Both only for the job of a kept worker."""
+    """Both only for a pool."""
     counting: asyncio.Task[None] | None = None
-    """Adjusts the number of a map's or an array's workers while any of them is live."""
+    """Adjusts the number of the job's workers."""
     used: float = 0.0
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     grown: asyncio.Event = field(default_factory=asyncio.Event)
 
-    def reset(self, total: int) -> None:
+    def reset(self, queue: CallQueue) -> None:
         """Discard what an interrupted load has replayed."""
-        self.queue, self.head, self.reports, self.positions = CallQueue(total), "", [], {}
+        self.queue, self.head, self.reports, self.positions = queue, "", [], {}
 
     def add(self, name: str, entry: LogEntry) -> None:
         self.queue.apply(entry)
@@ -132,6 +135,22 @@ class _Log:
     def free_arguments(self, calls: Iterable[int]) -> None:
         if self.kept is not None and self.arguments is not None:
             self.arguments.free(self.kept.calls.finished(calls))
+
+
+def _pool_of(log: _Log, job: Job) -> IdleWorkers:
+    """Raises: BadRequest."""
+    if log.kept is None:
+        raise BadRequest(f"job {job.id!r} does not run a function with keep_warm, so it takes no further calls")
+    return log.kept
+
+
+def _is_pool_of_one(job: Job) -> bool:
+    return sum(group.count for group in job.task_groups) <= 1
+
+
+def _without_details(outcome: Outcome) -> Outcome:
+    """As the previous level stores an outcome."""
+    return replace(outcome, exception="", raised=b"", output=None)
 
 
 @final
@@ -168,8 +187,8 @@ class CallLogs:
 
     async def serve(self, request: CallRequest) -> Grant | OutcomePage:
         """On the leader."""
-        is_read = request.exchange is None and request.submission is None and not (request.closes or request.cancels)
-        if is_read and (page := await self._collected(request)) is not None:
+        is_write = request.exchange or request.submission or request.closes or request.cancels or request.withdraws
+        if not is_write and (page := await self._collected(request)) is not None:
             return page
         log, job = await self._open(request.job)
         if request.submission is not None:
@@ -178,10 +197,14 @@ class CallLogs:
             return self._if_leading(log, await self._close(log, job))
         if request.cancels:
             return self._if_leading(log, await self._cancel(log, job, request.cancels))
+        if request.withdraws:
+            return self._if_leading(log, await self._withdraw(log, job, request.withdraws))
         exchange = request.exchange
         if exchange is None:
             return self._if_leading(log, await self._page(log, request))
         grant = await self._exchange(log, job, exchange)
+        if log.kept is not None:
+            await self._size_pool(log, log.kept, job, exchange.worker)
         if log.kept is not None and exchange.wait > 0 and exchange.want and grant.should_wait and not grant.calls:
             await log.kept.wait(exchange.worker, min(exchange.wait, MAX_WAIT_SECONDS))
             return await self.serve(replace(request, exchange=replace(exchange, outcomes=(), output=None, wait=0.0)))
@@ -212,13 +235,25 @@ class CallLogs:
         if log.queue.succeeded == log.queue.total and not item_publishing.lacks_candidates(self._store, job):
             await count.record_end(job, worker, lambda: self._check_outputs(log, job))
 
+    async def _size_pool(self, log: _Log, kept: IdleWorkers, job: Job, worker_id: str = "") -> None:
+        """Have the workers of a larger pool follow its calls, and record the end of a closed pool's calls."""
+        if _is_pool_of_one(job):
+            return
+        count = WorkerCount(self._replica, self._context, log.owner, log.queue, lambda: self._is_current(log))
+        if log.counting is None or log.counting.done():
+            log.counting = self._store.spawn(count.follow_pool(kept.leaving))
+        worker = self._replica.store.snapshot().alloc(worker_id)
+        is_own = worker is not None and (worker.namespace, worker.job_id) == log.owner[:2]
+        if worker is not None and is_own and kept.calls.is_closed and not log.queue.open_calls:
+            await count.record_end(job, worker, lambda: asyncio.sleep(0, ""))
+
     def _search_for_room(self) -> None:
         """Have the idle kept workers yield for as long as jobs wait."""
         is_searching = self._yielding is not None and not self._yielding.done()
         if not is_searching and any(self._replica.store.snapshot().blocked_jobs()):
             self._yielding = self._store.spawn(YieldingWorkers(self._replica, self._now, self._kept_workers).run())
 
-    def _kept_workers(self) -> list[IdleWorker]:
+    def _kept_workers(self) -> list[IdleWorkers]:
         return [log.kept for log in self._logs.values() if log.kept is not None and self._is_current(log)]
 
     def _is_current(self, log: _Log) -> bool:
@@ -238,10 +273,10 @@ class CallLogs:
 
     async def _exchange(self, log: _Log, job: Job, exchange: Exchange) -> Grant:
         if self._replica.store.snapshot().level < EXCEPTIONS_LEVEL:
-            exchange = replace(exchange, outcomes=tuple(replace(one, exception="") for one in exchange.outcomes))
+            exchange = replace(exchange, outcomes=tuple(map(_without_details, exchange.outcomes)))
         async with log.lock:
             finished = tuple(call for call in exchange.holding if not log.queue.is_open(call))
-            is_leaving = self._leaves_open_calls(log, exchange)
+            is_leaving = self._leaves_open_calls(log, job, exchange)
             if is_leaving:
                 exchange = replace(exchange, want=0)
             if not exchange.only_asks:
@@ -255,11 +290,12 @@ class CallLogs:
             if log.kept is None:
                 return replace(self._grant(log, job, exchange), finished=finished)
             if is_leaving:
+                log.kept.leaving.add(exchange.worker)
                 return Grant(finished=finished)
-            return replace(await self._kept_grant(log, log.kept, exchange), finished=finished)
+            return replace(await self._kept_grant(log, log.kept, job, exchange), finished=finished)
 
-    def _leaves_open_calls(self, log: _Log, exchange: Exchange) -> bool:
-        """Whether a kept worker that wants a call should exit instead, because its time limit is near."""
+    def _leaves_open_calls(self, log: _Log, job: Job, exchange: Exchange) -> bool:
+        """Whether a pool's worker that wants a call should exit instead, because the worker retires."""
         if log.kept is None or not exchange.want:
             return False
         reported = sum(log.queue.is_open(outcome.call) for outcome in exchange.outcomes)
@@ -267,7 +303,11 @@ class CallLogs:
             return False
         state = self._replica.store.snapshot()
         worker = state.alloc(exchange.worker)
-        return worker is not None and not seconds_to_half_limit(state, worker, now=self._now())
+        if worker is None:
+            return False
+        if _is_pool_of_one(job):  # which takes no further call on a draining node
+            return not seconds_to_half_limit(state, worker, now=self._now())
+        return not seconds_to_retirement(state, [worker], now=self._now())
 
     async def replace_workers(self, node_id: str, updates: Sequence[Allocation]) -> None:
         """Before a node's report is stored: mark the workers that it ends, if their open calls need another."""
@@ -291,8 +331,10 @@ class CallLogs:
                     if (entry := kept_replacement.last_entry(calls, job, ended)) is not None:
                         await self._append(log, replace(log.kept.with_live_output(entry), previous=log.head))
                     may_replace = kept_replacement.may_replace(ended, workers, log.queue.has_finished_call)
-                    is_needed = may_replace and calls.expects_calls
-                    is_last = all(worker.is_terminal for worker in workers if worker.id != ended.id)
+                    log.kept.leaving.add(ended.id)
+                    is_last = self._is_last(log.kept, job, ended.id)
+                    has_work = calls.expects_calls if is_last else calls.waiting_calls(self._standing) > 0
+                    is_needed = may_replace and has_work
                     if is_last and log.queue.total and not (is_needed or calls.is_closed):
                         await self._append(log, LogEntry(previous=log.head, round=log.queue.round, closes=True))
         except NoLeader:
@@ -301,50 +343,87 @@ class CallLogs:
             _logger.warning("the call log of job %r misses the end of a worker: %r", ended.job_id, error)
         return is_needed
 
-    async def _kept_grant(self, log: _Log, kept: IdleWorker, exchange: Exchange) -> Grant:
-        """The response to a kept worker, after closing the log if the worker's time is over.
+    def _is_last(self, kept: IdleWorkers, job: Job, worker_id: str) -> bool:
+        """Whether no other worker of the pool stays."""
+        workers = self._replica.store.snapshot().allocs_by_job(job.namespace, job.id, any_create_index=False)
+        return all(worker.is_terminal or worker.id in (worker_id, *kept.leaving) for worker in workers)
+
+    async def _kept_grant(self, log: _Log, kept: IdleWorkers, job: Job, exchange: Exchange) -> Grant:
+        """The response to a pool's worker, after closing the log if the last worker's time is over.
 
         A failed call does not fail this job, whose other calls have nothing to do with that call.
         """
+        worker = exchange.worker
         if exchange.only_asks:
-            kept.live_output = dict.fromkeys(exchange.holding[:1], exchange.output) if exchange.output else {}
+            kept.note_output(worker, exchange.holding, exchange.output)
             return Grant()
-        if exchange.want and kept.calls.is_idle and not kept.seconds_left(exchange.worker):
-            await self._append(log, LogEntry(previous=log.head, round=log.queue.round, closes=True))
-        grant = log.queue.grant(exchange.worker, self._standing)
-        if not (exchange.want and grant.calls):
-            return Grant(should_wait=grant.should_wait or not kept.calls.is_closed)
-        call = grant.calls[0]
+        grant = log.queue.grant(worker, self._standing)
+        if exchange.want and grant.calls:
+            kept.leaving.discard(worker)
+            return await self._with_arguments(log, kept, grant.calls)
+        if exchange.want and kept.is_idle(worker) and not kept.seconds_left(worker):
+            if not self._is_last(kept, job, worker) and self._standing(worker) == "live":
+                kept.leaving.add(worker)
+                return Grant()
+            if kept.calls.is_idle and self._is_last(kept, job, worker):
+                await self._append(log, LogEntry(previous=log.head, round=log.queue.round, closes=True))
+        should_wait = grant.should_wait or not kept.calls.is_closed
+        if exchange.want and not should_wait:
+            kept.leaving.add(worker)
+        return Grant(should_wait=should_wait)
+
+    async def _with_arguments(self, log: _Log, kept: IdleWorkers, claims: Sequence[int]) -> Grant:
+        """The first of these claims. The worker's next exchange gives up the rest."""
         assert log.arguments is not None
-        if arguments := await log.arguments.read(kept.calls.submissions[call]):
-            return Grant(calls=(call,), arguments=arguments)
-        lost = failure(call, "the arguments of the call are no longer stored: submit the call again")
+        found: list[bytes] = []
+        size = 0
+        for call in claims:
+            arguments = await log.arguments.read(kept.calls.submission_of(call), call)
+            if not arguments or size > GRANT_BYTES:
+                break
+            found.append(arguments)
+            size += len(arguments)
+        if found:
+            calls, level = tuple(claims[: len(found)]), self._replica.store.snapshot().level
+            return Grant(calls=calls, arguments=found[0], more_arguments=tuple(found[1:]), level=level)
+        lost = failure(claims[0], "the arguments of the call are no longer stored: submit the call again")
         await self._append(log, LogEntry(previous=log.head, round=log.queue.round, outcomes=(lost,)))
         return Grant(should_wait=True)
 
     async def _submit(self, log: _Log, job: Job, submission: Submission) -> Grant:
-        """Add a call to the job of a kept worker. The response has the call, unless the job takes no more calls."""
-        kept = log.kept
-        if kept is None:
-            raise BadRequest(f"job {job.id!r} does not run a function with keep_warm, so it takes no further calls")
+        """Add calls to a pool. The response has the calls, unless the job takes no more calls."""
+        kept = _pool_of(log, job)
         async with log.lock:
-            if submission.key not in kept.calls.calls_by_key:
-                waiting_worker = kept.waiting if self._standing(kept.waiting) == "live" else ""
+            if submission.key not in kept.calls.by_key:
                 state = self._replica.store.snapshot()
-                workers = state.allocs_by_job(job.namespace, job.id, any_create_index=False)
-                is_retired = not seconds_to_retirement(state, workers, now=self._now())
-                entry = kept.calls.decide_submission(submission, job, waiting_worker, is_retired=is_retired)
+                if state.level < POOL_LEVEL:
+                    submission = replace(submission, more_arguments=(), count=1)
+                is_retired = False
+                if _is_pool_of_one(job):
+                    workers = state.allocs_by_job(job.namespace, job.id, any_create_index=False)
+                    is_retired = not seconds_to_retirement(state, workers, now=self._now())
+                entry = kept.calls.decide_submission(submission, job, kept.next_worker(), is_retired=is_retired)
                 if entry is None:
                     return Grant()
                 await self._append(log, replace(entry, previous=log.head))
-        return Grant(calls=(kept.calls.calls_by_key[submission.key],))
+        await self._size_pool(log, kept, job)
+        return Grant(calls=tuple(kept.calls.by_key[submission.key].calls))
+
+    async def _withdraw(self, log: _Log, job: Job, calls: Sequence[int]) -> Grant:
+        """Cancel those calls of a pool that no worker has claimed. The response has these calls."""
+        kept = _pool_of(log, job)
+        async with log.lock:
+            entry = kept.calls.decide_withdrawal(calls)
+            if entry is None:
+                return Grant()
+            await self._append(log, replace(entry, previous=log.head))
+        return Grant(calls=tuple(outcome.call for outcome in entry.outcomes))
 
     async def _close(self, log: _Log, job: Job) -> Grant:
-        """Take no further call, so that the job's kept worker leaves once the accepted calls have outcomes."""
-        if log.kept is None:
-            raise BadRequest(f"job {job.id!r} does not run a function with keep_warm, so it takes no further calls")
+        """Take no further call, so that the pool's workers leave once the accepted calls have outcomes."""
+        kept = _pool_of(log, job)
         async with log.lock:
-            if not log.kept.calls.is_closed:
+            if not kept.calls.is_closed:
                 await self._append(log, LogEntry(previous=log.head, round=log.queue.round, closes=True))
         return Grant()
 
@@ -508,7 +587,7 @@ class CallLogs:
                 outcomes, outputs, size = [], {}, 0
             entry = await self._entry(log, name)
             outcomes += (outcome for outcome in entry.outcomes if entry.round == queue.round or not outcome.is_error)
-            size += sum(len(outcome.head) + 1024 for outcome in entry.outcomes)
+            size += sum(outcome.size for outcome in entry.outcomes)
             if entry.output is not None:
                 outputs[entry.outcomes[0].call] = entry.output
                 size += len(pack(entry.output))
@@ -525,10 +604,10 @@ class CallLogs:
         if not log.is_loaded:
             async with log.lock:
                 if not log.is_loaded:
-                    log.reset(total if keep_seconds is None else 0)
+                    log.reset(CallQueue(total) if keep_seconds is None else CallQueue(0, is_pool=True))
                     if keep_seconds is not None:
                         calls = KeptCalls(log.queue, keep_seconds, time.monotonic())
-                        log.kept = IdleWorker(self._replica, calls, self._now, self._search_for_room)
+                        log.kept = IdleWorkers(self._replica, calls, self._standing, self._now, self._search_for_room)
                         log.arguments = CallArguments(self._replica, self._store, owner, lambda: self._is_current(log))
                     await self._load(log)
         return log
@@ -547,9 +626,10 @@ class CallLogs:
             log.add(name, entry)
             if number % LOAD_AT_ONCE == 0:
                 await asyncio.sleep(0)  # a new leader replays up to 200,000 entries
-        for first in range(0, log.queue.total if log.kept else 0, LOAD_AT_ONCE):
-            log.free_arguments(range(first, first + LOAD_AT_ONCE))  # what the previous leader has left
-            await asyncio.sleep(0)
+        for number, submission in enumerate(log.kept.calls.submissions if log.kept else (), 1):
+            log.free_arguments(submission.calls[:1])  # what the previous leader has left
+            if number % LOAD_AT_ONCE == 0:
+                await asyncio.sleep(0)
         log.is_loaded = True
 
     async def _entry(self, log: _Log, name: str) -> LogEntry:
@@ -569,7 +649,7 @@ class CallLogs:
         name = entry_name(log.head, log.term, next(self._counter))
         is_whole = log.kept is None or needs_whole_entries(self._replica.store.snapshot().level)
         blobs = {name: pack(entry)} if is_whole else call_blobs.split(name, entry)
-        inline_bytes = call_blobs.inline_bytes(entry)
+        inline_bytes = call_blobs.inline_bytes(entry) if is_whole else call_blobs.inline_pool_bytes(entry)
         has_arguments = entry.submission is not None  # which only the readers of an upload may see
         try:
             await self._store.contents.write(log.owner, blobs, inline_bytes=inline_bytes, is_upload=has_arguments)
@@ -609,7 +689,7 @@ class CallLogs:
                     break
             skipped = 0
             outcomes += (one for one in entry.outcomes if entry.round == queue.round or not one.is_error)
-            position, size = position + 1, size + sum(len(one.head) + 1024 for one in entry.outcomes)
+            position, size = position + 1, size + sum(outcome.size for outcome in entry.outcomes)
         cursor = log.reports[position - 1] if position else ""
         return OutcomePage(
             outcomes=tuple(outcomes),
@@ -623,6 +703,7 @@ class CallLogs:
             trouble=log.trouble,
             total=queue.total if log.kept else 0,
             is_idle=log.kept is not None and log.kept.calls.is_idle and queue.total > 0,
+            running=tuple(queue.claims_of_worker(worker)[0] for worker in queue.claimants) if log.kept else (),
         )
 
     async def _call_page(self, log: _Log, call: int, seconds: float) -> OutcomePage:
@@ -637,9 +718,9 @@ class CallLogs:
         if log.queue.is_open(call):
             claims = (log.queue.grant(worker, self._standing).calls for worker in log.queue.claimants)
             is_claimed = any(call in calls for calls in claims)
-            output = kept.live_output.get(call)
+            output = kept.live_output(call)
             return OutcomePage(is_logged=True, claimed=int(is_claimed), output=output, trouble=log.trouble)
         entry = await self._entry(log, kept.calls.reports[call])
         outcomes = tuple(outcome for outcome in entry.outcomes if outcome.call == call)
-        output = entry.output if entry.outcomes[0].call == call else None
-        return OutcomePage(is_logged=True, outcomes=outcomes, output=output or kept.live_output.get(call))
+        output = outcomes[0].output or (entry.output if entry.outcomes[0].call == call else None)
+        return OutcomePage(is_logged=True, outcomes=outcomes, output=output or kept.live_output(call))

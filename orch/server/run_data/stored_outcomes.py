@@ -54,7 +54,8 @@ async def read_page(store: RunDataStore, records: list[DataRecord], request: Cal
         for record in records:
             stored = await read(record)
             if outcomes := tuple(outcome for outcome in stored.page.outcomes if outcome.call == request.call):
-                return OutcomePage(is_logged=True, outcomes=outcomes, output=stored.outputs.get(request.call))
+                output = outcomes[0].output or stored.outputs.get(request.call)
+                return OutcomePage(is_logged=True, outcomes=outcomes, output=output)
         if not 0 <= request.call < stored.page.total:
             raise BadRequest(f"job {request.job[1]!r} has no call {request.call} of a function with keep_warm")
         return OutcomePage(is_logged=True)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
 from typing import Final, final
 
@@ -14,25 +14,29 @@ from orch.core.operations.replies import evaluation_of
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.workloads.workers import current_workers, have_all_items_succeeded, worker_limit
 from orch.core.watchers.calls import CallQueue, standing
+from orch.core.watchers.pool_size import resize
 from orch.core.watchers.worker_ramp import Load, WorkerRamp
 from orch.model.allocs.alloc import Allocation, DesiredTransition
 from orch.model.command import AllocUpdateDesiredTransition, EvalUpdate
 from orch.model.errors import OrchError
-from orch.model.jobs.job import Job
+from orch.model.jobs.job import DEAD, Job
 from orch.model.run_data.stored import Owner
+from orch.model.runs.arrays import DO_NOT_REPLACE, REPLACE
 from orch.model.scheduling.evaluation import JOB_SCALING, Evaluation
 from orch.model.values import SECOND
 from orch.server.consensus.replica import Replica
 
 STEP_SECONDS: Final = 1.0
 """A worker reports its outcomes within this time, so a step sees the pace of all workers."""
+POOL_STEP_SECONDS: Final = 0.1
+"""A caller waits for the calls of a pool, so its workers follow them closely."""
 LEVEL: Final = 7
 """The feature level that stores `wanted_workers`, `completes_job` and `job_failure`."""
 
 
 @final
 class WorkerCount:
-    """Steers the workers of one map or array. `is_current` says whether the queue is still that of the leader's log."""
+    """Steers the workers of a map, an array or a pool. `is_current`: the queue is still that of the leader's log."""
 
     def __init__(
         self,
@@ -61,10 +65,45 @@ class WorkerCount:
             with self._replica.telemetry.containing("blobs"), suppress(OrchError):  # the next step asks again
                 await self._step(ramp)
 
-    async def _step(self, ramp: WorkerRamp) -> None:
+    async def follow_pool(self, leaving: Collection[str]) -> None:
+        """Adjust the number of a pool's workers, until no call is open. The workers in `leaving` take no calls."""
+        while self._is_current() and (job := self._steered_job()) is not None:
+            had_calls = bool(self._queue.open_calls)
+            with self._replica.telemetry.containing("blobs"), suppress(OrchError):  # the next step asks again
+                await self._resize_pool(job, leaving)
+            await asyncio.sleep(POOL_STEP_SECONDS)
+            if job.status == DEAD or not (had_calls or self._queue.open_calls):
+                return
+
+    async def _resize_pool(self, job: Job, leaving: Collection[str]) -> None:
+        state = self._replica.store.snapshot()
+        limit = worker_limit(state, job)
+        if limit is None or limit.is_finished or job.status == DEAD:
+            return
+        change = resize(
+            self._queue,
+            current_workers(state, job),
+            leaving,
+            limit=limit.slots,
+            max_workers=sum(group.count for group in job.task_groups),
+            is_blocked=bool(state.blocked_evals_by_job(job.namespace, job.id)),
+        )
+        if not (change.refilled or change.unwanted or change.slots):
+            return
+        evals = (replace(self._evaluation(job), wanted_workers=change.slots),)
+        marks = dict.fromkeys(change.refilled, REPLACE) | dict.fromkeys(change.unwanted, DO_NOT_REPLACE)
+        await self._replica.propose(AllocUpdateDesiredTransition(allocs=marks, evals=evals))
+
+    def _steered_job(self) -> Job | None:
         state = self._replica.store.snapshot()
         job = state.job(*self._owner[:2])
-        if job is None or job.stop or job.create_index != self._owner[2] or state.level < LEVEL:
+        is_steered = job is not None and not job.stop and job.create_index == self._owner[2] and state.level >= LEVEL
+        return job if is_steered else None
+
+    async def _step(self, ramp: WorkerRamp) -> None:
+        state = self._replica.store.snapshot()
+        job = self._steered_job()
+        if job is None:
             return
         load = self._load(state, job)
         slots = None if load is None else ramp.slots(load, self._context().now / SECOND)

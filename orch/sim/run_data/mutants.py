@@ -120,9 +120,7 @@ RUN_DATA_MUTANTS: Final = (
     Mutant("a lost index object is not rebuilt", index_objects, "addresses_in", always({})),
     Mutant("pins do not delay a deletion", rules, "expiry", _with_first(pin_clock=None)),
     Mutant("a closed call log takes a call", KeptCalls, "decide_submission", first(_reopen)),
-    Mutant(
-        "a call log forgets its keys", KeptCalls, "seconds_left", then(lambda kept, *_, **__: kept.calls_by_key.clear())
-    ),
+    Mutant("a call log forgets its keys", KeptCalls, "seconds_left", then(lambda kept, *_, **__: kept.by_key.clear())),
     Mutant("a call log takes a second outcome", CallQueue, "decide", _deciding_again),
     Mutant("the arguments of finished calls stay", CallArguments, "free", always(None)),
     Mutant("the arguments of open calls are deleted", KeptCalls, "finished", instead(lambda kept, _: kept.submissions)),

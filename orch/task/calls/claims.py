@@ -108,6 +108,8 @@ class Claims(Generic["U"]):
         """Whether the running call has an outcome already, and so should stop."""
         self._new_outcomes = new_outcomes
         self._skips_checkpoints = skips_checkpoints
+        self._report_seconds = REPORT_SECONDS
+        self._check_seconds = CHECK_SECONDS
         self._unstarted: deque[int] = deque()
         self._running: list[int] = []
         """The claims that the next exchange keeps: the running call, or none."""
@@ -128,16 +130,26 @@ class Claims(Generic["U"]):
             if self._unstarted and not self.outcomes.is_full and not self._is_report_due:
                 self._running = [self._unstarted.popleft()]
                 self.is_cancelled = False
-                yield self._running[0]
+                if self._prepare(self._running[0]):
+                    yield self._running[0]
                 self._running = []
                 continue
-            want = batch_size(self.outcomes.count, time.monotonic() - self._exchanged_at)
-            grant = self._exchange(want)
+            grant = self._exchange(self._wanted_calls())
             if self._unstarted:
                 continue
             if not grant.get("ShouldWait"):
                 return
-            time.sleep(IDLE_SECONDS)
+            self._pause()
+
+    def _prepare(self, call: int) -> bool:
+        """Whether the call can be made. If not, the call has its outcome."""
+        return True
+
+    def _wanted_calls(self) -> int:
+        return batch_size(self.outcomes.count, time.monotonic() - self._exchanged_at)
+
+    def _pause(self) -> None:
+        time.sleep(IDLE_SECONDS)
 
     def tick(self, *, is_stopping: bool) -> None:
         """Keep in touch with the leader during a call.
@@ -150,7 +162,7 @@ class Claims(Generic["U"]):
             self._try_report()
             return
         can_be_cancelled = bool(self._running) and not is_stopping
-        if can_be_cancelled and time.monotonic() - self._checked_at > CHECK_SECONDS:
+        if can_be_cancelled and time.monotonic() - self._checked_at > self._check_seconds:
             self._check_cancelled()
 
     def release(self) -> None:
@@ -168,7 +180,7 @@ class Claims(Generic["U"]):
 
     @property
     def _is_report_due(self) -> bool:
-        return time.monotonic() - self._exchanged_at > REPORT_SECONDS
+        return time.monotonic() - self._exchanged_at > self._report_seconds
 
     def _check_cancelled(self) -> None:
         question: dict[str, object] = {
@@ -176,7 +188,7 @@ class Claims(Generic["U"]):
             "Holding": self._running,
             "OnlyAsks": True,
         }
-        question.update(self._more_fields())
+        question.update(self._more_fields(only_asks=True))
         response = try_request("PUT", "/v1/calls", json.dumps(question).encode(), CHECK_TIMEOUT_SECONDS)
         if response is not None:
             self.is_cancelled = bool(json.loads(response).get("Finished"))
@@ -191,7 +203,10 @@ class Claims(Generic["U"]):
 
     def _exchange(self, want: int) -> dict[str, Any]:
         """Repeat the exchange until the leader accepts it, and return the leader's `Grant`. Raises: Rejected."""
-        grant: dict[str, Any] = json.loads(request("PUT", "/v1/calls", self._exchange_body(want)))
+        response = self._send(want)
+        if response is None:
+            return {}
+        grant: dict[str, Any] = json.loads(response)
         self._unstarted = deque(call for call in grant.get("Calls", ()) if call not in self._running)
         self.has_errors = bool(grant.get("HasErrors"))
         self.checkpointed = grant.get("Checkpointed", ())
@@ -200,6 +215,10 @@ class Claims(Generic["U"]):
         self._checked_at = self._exchanged_at
         return grant
 
+    def _send(self, want: int) -> bytes | None:
+        """The response to an exchange; None if the worker is stopped while it waits."""
+        return request("PUT", "/v1/calls", self._exchange_body(want))
+
     def _exchange_body(self, want: int) -> bytes:
         exchange = {
             "Worker": os.environ["NOMAD_ALLOC_ID"],
@@ -207,10 +226,10 @@ class Claims(Generic["U"]):
             "Holding": self._running,
             "Want": want,
             "SkipsCheckpoints": self._skips_checkpoints,
-            **self._more_fields(),
+            **self._more_fields(only_asks=False),
         }
         return json.dumps(exchange).encode()
 
-    def _more_fields(self) -> dict[str, object]:
-        """What a kept worker adds to each request."""
+    def _more_fields(self, *, only_asks: bool) -> dict[str, object]:
+        """What a pool's worker adds to each request."""
         return {}

@@ -9,6 +9,8 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Callable, Iterator
 
+CANCELLED = "the call was cancelled"
+"""The error of a call that its caller has cancelled."""
 _PREFIX = "part-"
 _FILES = b" @"
 
@@ -28,6 +30,11 @@ def stored(data: bytes | bytearray, blob: str) -> bytes:
 def with_files(head: bytes, blob: str) -> bytes:
     line, _, data = head.partition(b"\n")
     return line + _FILES + f"{blob}\n".encode() + data
+
+
+def is_inline(head: bytes) -> bool:
+    """Whether reading the data needs no blob."""
+    return b" " not in head.partition(b"\n")[0].partition(_FILES)[0]
 
 
 def files_blob(head: bytes) -> str:

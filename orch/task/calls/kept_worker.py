@@ -1,4 +1,4 @@
-"""The worker of a function with `keep_warm`, which waits for further calls instead of exiting.
+"""The worker of an executor or of a function with `keep_warm`, which waits for further calls instead of exiting.
 
 The rules of `worker.py` hold, with three additions. A call's arguments come with its claim. What a call prints goes
 with its outcome, because the task's log mixes all calls. And an exchange without a call to claim waits on the leader,
@@ -8,20 +8,19 @@ which responds at the next call, or tells the worker to exit (`core/watchers/kep
 from __future__ import annotations
 
 import base64
-import json
 import os
 import select
 import socket
 import sys
 import time
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable
 from contextlib import suppress
 
 assert sys.platform != "win32"
 
 from .. import node_api  # noqa: E402
 from . import heads  # noqa: E402
-from .claims import Claims, exit_on_faulty_disk  # noqa: E402
+from .claims import Claims, batch_size, exit_on_faulty_disk  # noqa: E402
 from .outcomes import Outcomes  # noqa: E402
 from .process import CallProcess  # noqa: E402
 from .program import DATA, OFFSET  # noqa: E402
@@ -45,7 +44,13 @@ WAIT_SECONDS = 10.0
 RESPONSE_SECONDS = 60.0
 """The worker repeats an exchange after this time. A server gives up on the leader after 45 s."""
 CHECK_SECONDS = 0.5
-"""How often a running call's output goes to the leader. A person waits for this call, and there is only one."""
+"""How often a running call's output goes to the leader. A person may wait for this call."""
+REPORT_SECONDS = 0.2
+"""As for a map, but shorter, because a caller waits for each single outcome."""
+BATCH_CALLS = 1024
+"""Keeps a report whose calls have all printed below the leader's limit on values."""
+BATCH_LEVEL = 7
+"""The `POOL_LEVEL`, which a task cannot import. Below it, a worker claims and reports one call at a time."""
 
 
 class Stream:
@@ -153,65 +158,66 @@ class KeptProcess(CallProcess):
 
 
 class KeptClaims(Claims[Outcomes]):
-    """Claims one call at a time, over one connection, because a new connection takes longer than a small call."""
+    """Gets the arguments with each claim, over one connection, since a new one takes longer than a small call."""
 
     def __init__(self, process: KeptProcess) -> None:
         super().__init__(Outcomes, skips_checkpoints=True)
+        self.has_batches = False
+        self._report_seconds = REPORT_SECONDS
+        self._check_seconds = CHECK_SECONDS
         self._process = process
         self._connection = node_api.Connection()
+        self._arguments: dict[int, str] = {}
 
-    def calls(self, stops: Sequence[int], interrupted: Sequence[int] = ()) -> Iterator[int]:
-        """Yield each call once its arguments are in place, until the leader dismisses the worker, or until a stop."""
-        while not stops:
-            self._process.free_arguments()
-            grant = self._await_grant()
-            if grant is None:
-                return
-            if not grant.get("Calls"):
-                if grant.get("ShouldWait"):
-                    continue
-                return
-            number = grant["Calls"][0]
-            self._process.clear_output()
-            try:
-                self._process.prepare(heads.parts(base64.b64decode(grant["Arguments"]), node_api.get))
-            except (node_api.Rejected, OSError, ValueError) as error:
-                exit_on_faulty_disk()
-                self.outcomes.add(number, f"the arguments cannot be read: {error}\n".encode(), is_error=True)
-                continue
-            self._running = [number]
-            self.is_cancelled = False
-            self._checked_at = time.monotonic()
-            yield number
-            self._running = []
+    def _prepare(self, call: int) -> bool:
+        self._process.clear_output()
+        try:
+            self._process.prepare(heads.parts(base64.b64decode(self._arguments.pop(call)), node_api.get))
+        except (node_api.Rejected, OSError, ValueError) as error:
+            exit_on_faulty_disk()
+            self.outcomes.add(call, f"the arguments cannot be read: {error}\n".encode(), is_error=True)
+            return False
+        return True
 
-    def tick(self, *, is_stopping: bool) -> None:
-        """Send the running call's output, and learn whether the call is cancelled."""
-        if self._running and not is_stopping and time.monotonic() - self._checked_at > CHECK_SECONDS:
-            self._check_cancelled()
+    def _wanted_calls(self) -> int:
+        if not self.has_batches:
+            return 1
+        seconds = time.monotonic() - self._exchanged_at
+        return min(batch_size(self.outcomes.count, seconds / REPORT_SECONDS), BATCH_CALLS)  # half of that time
 
-    def _more_fields(self) -> dict[str, object]:
-        return {"Output": self._process.output(), "Wait": WAIT_SECONDS}
+    def _pause(self) -> None:
+        """The leader has held the exchange."""
 
-    def _await_grant(self) -> dict[str, Any] | None:
-        """Report the last call, and wait for the leader's response. None if the task is stopped meanwhile."""
-        response = self._connection.request(
+    def _more_fields(self, *, only_asks: bool) -> dict[str, object]:
+        has_output = only_asks or not self.has_batches
+        return {"Output": self._process.output() if has_output else None, "Wait": WAIT_SECONDS}
+
+    def _exchange(self, want: int) -> dict[str, Any]:
+        self._process.free_arguments()
+        grant = super()._exchange(want)
+        if grant.get("Calls"):
+            self.has_batches = grant.get("Level", 0) >= BATCH_LEVEL
+            self._arguments = dict(zip(grant["Calls"], [grant.get("Arguments", ""), *grant.get("MoreArguments", ())]))
+        return grant
+
+    def _send(self, want: int) -> bytes | None:
+        return self._connection.request(
             "PUT",
             "/v1/calls",
-            self._exchange_body(want=1),
+            self._exchange_body(want),
             wait=lambda connection: self._process.wait_idle(connection, RESPONSE_SECONDS),
         )
-        if response is None:
-            return None
-        self.outcomes = Outcomes()
-        grant: dict[str, Any] = json.loads(response)
-        return grant
 
 
 class KeptWorker(Worker):
     """Makes the calls that the caller adds to the job, in one process."""
 
     def __init__(self, plan: Plan) -> None:
-        process = KeptProcess(self._tick, plan["stop"])
-        super().__init__(plan, None, process, KeptClaims(process))
+        self._kept_process = KeptProcess(self._tick, plan["stop"])
+        self._kept_claims = KeptClaims(self._kept_process)
+        super().__init__(plan, None, self._kept_process, self._kept_claims)
         self._exit_seconds = EXIT_SECONDS  # a waiting job may need the worker's resources
+
+    def _add_outcome(self, number: int, data: bytes | bytearray, *, is_error: bool) -> None:
+        output = self._kept_process.output() if self._kept_claims.has_batches else None
+        self._claims.outcomes.add(number, data, is_error=is_error, output=output)

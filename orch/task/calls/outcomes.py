@@ -29,22 +29,33 @@ REPORT_BYTES = 2 << 20
 """A report is one HTTP request, which the worker sends before it outgrows this size by more than one outcome."""
 BLOB_BYTES = 8 << 20
 """One chunk of the store. It also bounds the values that wait in the worker's memory, which the calls share."""
+RAISED_BYTES = 1 << 20
+"""A larger exception reaches the caller only as its traceback."""
 _EXCEPTION = "\0exception:"
+_RAISED = "\0raised:"
 
 
 def _text(head: bytes) -> str:
     return base64.b64encode(head).decode()
 
 
-def with_exception(traceback: str, exception: str) -> bytes:
-    """The data of an error that a call has raised. `exception` has no NUL."""
-    return f"{traceback}{_EXCEPTION}{exception}".encode(errors="replace")
+def with_exception(traceback: str, exception: str, raised: bytes = b"") -> bytes:
+    """The data of an error that a call has raised. `exception` has no NUL, and `raised` is its pickle."""
+    return f"{traceback}{_EXCEPTION}{exception}{_RAISED}{_text(raised)}".encode(errors="replace")
 
 
-def split_error(data: bytes | bytearray) -> tuple[bytes | bytearray, str]:
+def split_error(data: bytes | bytearray) -> tuple[bytes | bytearray, str, bytes]:
     """The inverse of `with_exception`. Any other error, such as a timeout, has no exception."""
-    text, separator, exception = data.rpartition(_EXCEPTION.encode())
-    return (text, exception.decode(errors="replace")) if separator else (data, "")
+    text, separator, rest = data.rpartition(_EXCEPTION.encode())
+    if not separator:
+        return data, "", b""
+    exception, _, raised = rest.partition(_RAISED.encode())
+    return text, exception.decode(errors="replace"), base64.b64decode(raised)
+
+
+def _has_secret(data: bytes) -> bool:
+    text = data.decode(errors="ignore")
+    return OF_RUN.text(text) != text
 
 
 def _files_error(cause: BaseException) -> str:
@@ -81,12 +92,26 @@ class Outcomes:
             return _files_error(error)
         return ""
 
-    def add(self, call: int, data: bytes | bytearray, *, is_error: bool, attempt: int = 0) -> None:
-        """Take a call's pickled value or its traceback. `attempt` is that of a gang."""
+    def add(
+        self,
+        call: int,
+        data: bytes | bytearray,
+        *,
+        is_error: bool,
+        attempt: int = 0,
+        output: dict[str, object] | None = None,
+    ) -> None:
+        """Take a call's pickled value or its traceback. `attempt` is that of a gang, and `output` that of a pool."""
         self.count += 1
         outcome: dict[str, object] = {"Call": call, "IsError": is_error, "Attempt": attempt}
+        if output:
+            outcome["Output"] = output
+            self._ready_bytes += sum(len(str(part)) for part in output.values())
         if is_error:
-            data, exception = split_error(data)
+            data, exception, raised = split_error(data)
+            if 0 < len(raised) <= RAISED_BYTES and not _has_secret(raised):
+                outcome["Raised"] = _text(raised)
+                self._ready_bytes += 2 * len(raised)
             data = OF_RUN.text(data.decode(errors="replace")).encode()
             outcome["Exception"] = OF_RUN.text(exception)
             self._ready_bytes += len(exception)

@@ -16,7 +16,7 @@ from typing import Any
 
 import cloudpickle
 
-from .pickling import WARNINGS, cached, global_generator, trailer, undecorated
+from .pickling import WARNINGS, cached, exception, global_generator, trailer, undecorated
 from .standin import LocalFunction, by_name, is_named
 
 CACHED = type(functools.cache(abs))
@@ -81,6 +81,24 @@ def dumps_result(value: object) -> bytes:
     if WARNINGS or pickler.uploaded:
         buffer.write(trailer(_definitions(frozenset(pickler.uploaded))))
     return buffer.getvalue()
+
+
+class _Exception:
+    """Stands for an exception of a class with an `__init__` of its own, which `pickle` would call with `args`."""
+
+    def __init__(self, error: BaseException) -> None:
+        self._error = error
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return exception, (type(self._error), self._error.args, vars(self._error))
+
+
+def dumps_exception(error: BaseException) -> bytes:
+    """As `dumps_result`."""
+    kind: Any = type(error)
+    pickles_itself = kind.__reduce__ is not BaseException.__reduce__ or kind.__reduce_ex__ is not object.__reduce_ex__
+    has_own_init = isinstance(kind.__init__, types.FunctionType)
+    return dumps_result(_Exception(error) if has_own_init and not pickles_itself else error)
 
 
 def _is_uploaded(module: object) -> bool:

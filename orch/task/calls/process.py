@@ -72,6 +72,16 @@ def diverge(number: int) -> None:
         torch.manual_seed((torch.initial_seed() + number * GOLDEN_RATIO) % (1 << 64))
 
 
+def pickled_exception(error: BaseException) -> bytes:
+    """Empty if the exception cannot travel. The caller then has only the traceback."""
+    try:
+        with late_imports.importing():
+            from .picklers import dumps_exception
+        return dumps_exception(error)
+    except Exception:  # any class may raise anything while it is pickled
+        return b""
+
+
 def describe(error: BaseException) -> bytes:
     """Print the traceback, from the first frame of the user's code. Returns that text with the exception."""
     frames = error.__traceback__
@@ -86,7 +96,7 @@ def describe(error: BaseException) -> bytes:
         text = "".join(traceback.format_exception(type(error), error, frames))
     with contextlib.suppress(OSError, ValueError):
         print(text, end="", file=sys.stderr)
-    return with_exception(text, exception_report.summary(error))
+    return with_exception(text, exception_report.summary(error), pickled_exception(error))
 
 
 def attempt(program: Program, number: int) -> tuple[bytes, bytes]:

@@ -88,7 +88,7 @@ class Worker:
             if self._claims.is_cancelled:
                 continue
             if kind == RESULT:
-                self._claims.outcomes.add(number, data, is_error=False)
+                self._add_outcome(number, data, is_error=False)
             elif kind == ERROR:
                 exit_on_faulty_disk()
                 if self._is_single_call:
@@ -96,7 +96,7 @@ class Worker:
                 if self._has_restart_left:
                     return self._exit_for_retry()
                 print(f"call {number} has failed", file=sys.stderr, flush=True)
-                self._claims.outcomes.add(number, data, is_error=True)
+                self._add_outcome(number, data, is_error=True)
             elif not stops:
                 self._claims.release()
                 _report(data)
@@ -127,6 +127,9 @@ class Worker:
             self._claims.release()
         self._process.close(EXIT_SECONDS)
         return int(has_failed)
+
+    def _add_outcome(self, number: int, data: bytes | bytearray, *, is_error: bool) -> None:
+        self._claims.outcomes.add(number, data, is_error=is_error)
 
     def _exit_for_retry(self) -> int:
         self._claims.release()

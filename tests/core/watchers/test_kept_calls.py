@@ -10,7 +10,7 @@ from orch.core.watchers.kept_calls import FIRST_CALL_SECONDS, KeptCalls, seconds
 from orch.model.allocs.alloc import Allocation
 from orch.model.jobs.job import Job, TaskGroup
 from orch.model.nodes.node import DrainStrategy, Node
-from orch.model.runs.calls import MAX_CALLS, LogEntry, Outcome, Submission
+from orch.model.runs.calls import MAX_POOL_CALLS, LogEntry, Outcome, Submission
 from orch.model.values import SECOND
 
 CALL = LogEntry(submission=Submission(key="first"))
@@ -42,7 +42,7 @@ def job(status="running", *, stop=False):
         pytest.param(replayed(CALL, DONE), job("dead"), "", None, id="the job has ended"),
         pytest.param(replayed(), job(stop=True), "w", None, id="the job is stopped"),
         pytest.param(replayed(CALL, DONE, CLOSE, LogEntry()), job(), "w", None, id="the log is closed"),
-        pytest.param(replayed(total=MAX_CALLS), job(), "", None, id="the log is full"),
+        pytest.param(replayed(total=MAX_POOL_CALLS), job(), "", None, id="the log is full"),
     ],
 )
 def test_whether_a_job_takes_a_call(kept, its_job, waiting_worker, claim):
@@ -63,7 +63,7 @@ def test_whether_a_job_takes_a_call(kept, its_job, waiting_worker, claim):
     ],
 )
 def test_how_long_an_idle_worker_stays(entries, now, is_wanted, seconds):
-    assert replayed(*entries).seconds_left(now, is_wanted=is_wanted) == seconds
+    assert replayed(*entries).seconds_left("w", now, is_wanted=is_wanted) == seconds
 
 
 @pytest.mark.parametrize(
@@ -84,8 +84,8 @@ def test_a_worker_retires_at_half_of_its_time_limit_or_at_a_drain(limit, drain, 
 
 
 def test_an_idle_worker_stays_only_until_it_retires_but_waits_for_its_first_call():
-    assert replayed(CALL, DONE).seconds_left(30, is_wanted=False, retires_in=5) == 5
-    assert replayed().seconds_left(0, is_wanted=False, retires_in=0) == FIRST_CALL_SECONDS
+    assert replayed(CALL, DONE).seconds_left("w", 30, is_wanted=False, retires_in=5) == 5
+    assert replayed().seconds_left("w", 0, is_wanted=False, retires_in=0) == FIRST_CALL_SECONDS
 
 
 @pytest.mark.parametrize(("entries", "is_idle"), [((CALL,), False), ((CALL, DONE), True), ((CALL, DONE, CLOSE), False)])
@@ -93,8 +93,25 @@ def test_a_worker_is_idle_only_between_calls(entries, is_idle):
     assert replayed(*entries).is_idle == is_idle
 
 
-def test_each_call_has_its_key_and_its_entries():
-    kept = replayed(CALL, LogEntry(submission=Submission(key="second")), DONE)
-    assert kept.calls_by_key == {"first": 0, "second": 1}
-    assert (kept.submissions, kept.reports) == ([("entry 1", "first"), ("entry 2", "second")], {0: "entry 3"})
-    assert kept.finished(range(-1, 3)) == [("entry 1", "first")]
+def test_each_worker_has_its_own_idle_time():
+    claim = LogEntry(worker="busy", holding=(1,))
+    kept = replayed(CALL, LogEntry(submission=Submission(key="second")), claim, DONE)
+    assert kept.seconds_left("idle", 45, is_wanted=False) == 55
+    kept.apply("entry 5", LogEntry(worker="busy", outcomes=(Outcome(call=1),)), now=90)
+    assert [kept.seconds_left(worker, 95, is_wanted=False) for worker in ("idle", "busy")] == [5, 55]
+
+
+def test_a_submission_needs_its_arguments_until_all_its_calls_have_outcomes():
+    batch = LogEntry(submission=Submission(key="second", count=3))
+    entries = [CALL, batch, LogEntry(outcomes=tuple(Outcome(call=call) for call in (0, 1, 3)))]
+    kept = replayed(*entries)
+    first, second = ("entry 1", "first", range(1)), ("entry 2", "second", range(1, 4))
+    assert (kept.by_key, kept.reports) == ({"first": first, "second": second}, ["entry 3", "entry 3", "", "entry 3"])
+    assert kept.finished(range(-1, 5)) == [first]
+    assert replayed(*entries, LogEntry(outcomes=(Outcome(call=2),))).finished([3, 2]) == [second]
+
+
+def test_only_open_calls_without_a_claim_are_withdrawn():
+    kept = replayed(LogEntry(submission=Submission(count=4)), DONE, LogEntry(worker="w", holding=(1,)))
+    assert [outcome.call for outcome in kept.decide_withdrawal([3, 0, 1, 2, 2, 9]).outcomes] == [2, 3]
+    assert kept.decide_withdrawal([0, 1]) is None

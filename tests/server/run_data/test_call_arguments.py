@@ -12,7 +12,7 @@ from orch.model.errors import BadRequest
 from orch.model.run_data.stored import DataCommit, DataSweep
 from orch.model.runs.calls import Exchange, LogEntry, Outcome, PrintedOutput, Submission
 from orch.sdk.jobs.handle import JobHandle
-from orch.sdk.kept_worker import kept_workers
+from orch.sdk.kept_worker.submissions import add_calls
 from orch.server.run_data import call_arguments
 from orch.server.run_data.call_arguments import CallArguments
 from orch.server.run_data.calls import CallLogs
@@ -51,6 +51,10 @@ def finish(world, *finished, head=b"value", is_error=False, output=None):
     return serve(world, exchange=Exchange(worker="w", outcomes=outcomes, want=1, output=output))
 
 
+def add_call(job, arguments):
+    return next(iter(add_calls(job, [arguments])), None)
+
+
 def records(world, part=""):
     state = world.parts.server.state()
     return [record for record in state.data_records(stored.owner_of(state, JOB)) if part in record.name]
@@ -60,7 +64,7 @@ def records(world, part=""):
 def test_an_outcome_deletes_the_arguments_of_its_call_even_if_the_next_call_has_the_same(single, is_error):
     job = JobHandle(kept(single).client, "kept", "default")
     arguments = os.urandom(5 << 20)
-    assert [kept_workers._add_call(job, arguments) for _ in range(2)] == [0, 1]
+    assert [add_call(job, arguments) for _ in range(2)] == [0, 1]
     finish(single)
     head = finish(single, 0, is_error=is_error).arguments
     wait_until(lambda: len(records(single, "arguments")) == 3)
@@ -81,7 +85,7 @@ def test_a_call_and_its_outcome_are_one_write_each_and_their_deletions_share_a_w
         finish(single, number)
     writes = [type(command) for (command,) in proposals if isinstance(command, DataCommit | DataSweep)]
     assert writes == [DataCommit] * 10
-    kept_workers._add_call(JobHandle(single.client, "kept", "default"), bytes(100_000))
+    add_call(JobHandle(single.client, "kept", "default"), bytes(100_000))
     finish(single, 5, 6)
     wait_until(lambda: not records(single, "arguments"))
 
@@ -147,11 +151,11 @@ def test_arguments_beyond_the_namespaces_limit_leave_their_space_to_other_calls(
     job = JobHandle(kept(single).client, "kept", "default")
     single.client.put("/v1/namespace/default", {"Name": "default", "Policy": {"MaxStoredBytes": 9 << 20}})
     with pytest.raises(BadRequest, match="max_stored_bytes"):
-        kept_workers._add_call(job, os.urandom(12 << 20))
-    assert kept_workers._add_call(job, os.urandom(5 << 20)) == 0
+        add_call(job, os.urandom(12 << 20))
+    assert add_call(job, os.urandom(5 << 20)) == 0
 
 
 def test_a_job_that_takes_no_more_calls_keeps_no_arguments_of_a_rejected_call(single):
     job = JobHandle(kept(single).client, "kept", "default")
     job.stop()
-    assert (kept_workers._add_call(job, bytes(100_000)), records(single, "arguments")) == (None, [])
+    assert (add_call(job, bytes(100_000)), records(single, "arguments")) == (None, [])

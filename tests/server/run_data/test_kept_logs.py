@@ -167,7 +167,7 @@ def test_a_waiting_worker_is_dismissed_when_it_is_asked_to_leave(single):
     waiting = kept.exchange(0, wait=10)
     kept.await_waiting_worker()
     (log,) = kept.logs._logs.values()
-    single.cluster.loop.call_soon_threadsafe(log.kept.ask_to_leave)
+    single.cluster.loop.call_soon_threadsafe(log.kept.ask_to_leave, "w")
     assert not waiting.result(8).should_wait
 
 
@@ -192,12 +192,39 @@ def test_a_worker_whose_wait_has_ended_gets_no_call_assigned(single, monkeypatch
     assert kept.exchange(wait=3600).result(8).calls == (0,)
 
 
-def test_a_second_worker_soon_asks_again_while_the_first_has_the_call(single):
+def test_a_waiting_worker_gets_the_call_that_another_worker_gives_up(single):
     kept = Kept(single)
     kept.submit("a")
     kept.exchange().result()
-    grant = kept.exchange(worker="second", wait=10).result(8)
-    assert (grant.calls, grant.should_wait) == ((), True)
+    waiting = kept.exchange(worker="second", wait=10)
+    kept.await_waiting_worker()
+    kept.exchange(want=0).result()
+    assert waiting.result(8).calls == (0,)
+
+
+def test_a_batch_is_added_once_and_its_calls_are_shared_also_under_a_new_leader(three):
+    kept = Kept(three)
+    heads_of_calls = [b"%100d" % call for call in range(200)]
+    batch = Submission(key="k", arguments=heads_of_calls[0], more_arguments=tuple(heads_of_calls[1:]), count=200)
+    assert kept.serve(submission=batch).calls == tuple(range(200))
+    first = kept.exchange(want=100).result()
+    assert [first.arguments, *first.more_arguments] == heads_of_calls[:100]
+    outcomes = tuple(Outcome(call=call, head=bytes(500), output=PRINTED) for call in first.calls)
+    kept.exchange(outcomes=outcomes, want=0).result()
+    three.elect(2)
+    assert kept.serve(submission=batch).calls == tuple(range(200))
+    second = kept.exchange(want=2).result()
+    assert (second.calls, second.more_arguments) == ((100, 101), (heads_of_calls[101],))
+    assert kept.serve(withdraws=(99, 101, 102)).calls == (102,)
+    assert (kept.serve(call=99).output, kept.serve(counts_only=True).running) == (PRINTED, (100,))
+    assert sum(len(record.content.inline) for record in kept.entries()) < 25 * 200
+
+
+def test_the_previous_level_takes_one_call_of_a_batch(single, monkeypatch):
+    Kept(single)
+    monkeypatch.setattr("orch.server.run_data.calls.POOL_LEVEL", 1000)
+    batch = {"Key": "k", "Arguments": "YQ==", "MoreArguments": ["Yg=="]}
+    assert single.client.put("/v1/calls/submit", batch, job="kept").data == {"Call": 0, "Count": 1}
 
 
 def test_the_page_of_a_call_has_only_that_outcome_and_what_the_call_has_printed(single):
@@ -268,11 +295,16 @@ def test_what_the_routes_reject(single):
         ("map", call, "does not run a function with keep_warm"),
         ("kept", b"[", "is not a call"),
         ("kept", {"Key": "k"}, "needs Arguments"),
+        ("kept", {**call, "MoreArguments": [""]}, "needs Arguments"),
+        ("kept", {**call, "MoreArguments": ["YQ=="] * 4096}, "at most 4096 calls"),
         ("kept", {**call, "Key": "k" * 65}, "1 to 64"),
         ("kept", {**call, "Arguments": "YWFh" * 40_000}, "store its arguments as blobs"),
     ]:
         with pytest.raises(OrchError, match=error):
             put("/v1/calls/submit", body, job=job)
+    for body, error in [(b"[", "not a list of calls"), ({}, "needs Calls"), ({"Calls": [0] * 5000}, "at most 4096")]:
+        with pytest.raises(OrchError, match=error):
+            put("/v1/calls/withdraw", body, job="kept")
     for job, position, error in [("kept", 1, "no call 1"), ("kept", -1, "from 0"), ("map", 0, "no call 0")]:
         with pytest.raises(BadRequest, match=error):
             single.client.get("/v1/calls", job=job, call=position)

@@ -16,7 +16,7 @@ from orch.model.allocs.alloc import Allocation
 from orch.model.allocs.exit_rules import FAIL, rule_of
 from orch.model.allocs.termination import Reason, reason_of
 from orch.model.jobs.job import Job
-from orch.model.runs.kinds import has_items
+from orch.model.runs.kinds import has_items, keeps_worker
 from orch.model.scheduling.bundle import WorkerLimit
 
 FIRST_WORKERS: Final = 4
@@ -46,6 +46,8 @@ def worker_limit(view: Snapshot, job: Job) -> WorkerLimit | None:
         return WorkerLimit(slots=request.wanted_workers)
     if last_exit:
         return WorkerLimit()
+    if keeps_worker(job):  # a pool starts without calls (`core/watchers/pool_size.py`)
+        return WorkerLimit(slots=1)
     if view.blocked_evals_by_job(job.namespace, job.id):
         return None  # the jobs behind it would take the capacity for which this job has waited
     return WorkerLimit(slots=FIRST_WORKERS, is_provisional=True)

@@ -41,6 +41,8 @@ class Binding(NamedTuple):
     value: object
     address: Address | None = None
     """Where a running worker can be given the value; None for a variable of a closure, for example."""
+    place: tuple[str, Sequence[str]] | None = None
+    """The module and the attributes that lead to the caller's present value; None for a variable of a closure."""
 
 
 class NeedsWorker(Exception):
@@ -58,21 +60,26 @@ class _Assignment(NamedTuple):
     values: bytes
 
 
-class _Preparation(NamedTuple):
-    is_first: bool
-    assignments: list[tuple[int, bytes]]
+class _Step(NamedTuple):
+    function: Callable[..., None]
+    arguments: tuple[object, ...]
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return kept_state.prepare, tuple(self)
+        return tuple(self)
 
 
-def _prefix(assignments: Sequence[_Assignment], *, is_first: bool) -> bytes:
-    """Opcodes that prepare the worker's process and leave nothing behind, so that any pickle can follow."""
+def prefix_calling(function: Callable[..., None], *arguments: object) -> bytes:
+    """Opcodes that call a function in the worker's process and leave nothing behind, so that any pickle can follow."""
     buffer = io.BytesIO()
     pickler = pickle.Pickler(buffer, protocol=3)  # which has no frames
     pickler.fast = True  # the following pickle numbers its memo from 0
-    pickler.dump(_Preparation(is_first, [(assignment.number, assignment.values) for assignment in assignments]))
+    pickler.dump(_Step(function, arguments))
     return buffer.getvalue().removesuffix(pickle.STOP) + pickle.POP
+
+
+def _prefix(assignments: Sequence[_Assignment], *, is_first: bool) -> bytes:
+    values = [(assignment.number, assignment.values) for assignment in assignments]
+    return prefix_calling(kept_state.prepare, is_first, values)
 
 
 FIRST_PREFIX: Final = _prefix((), is_first=True)
@@ -88,6 +95,15 @@ class WorkerBindings:
         self._assignments: list[_Assignment] = []
         self.prefix = _prefix((), is_first=False)
         """Precedes the pickled arguments of each later call, and has the globals that were set again."""
+
+    @property
+    def assigning_prefix(self) -> bytes:
+        """As `prefix`, for an executor, whose calls expect no state of earlier calls. Empty without assignments."""
+        return _prefix(self._assignments, is_first=True) if self._assignments else b""
+
+    def extend(self, bindings: Sequence[Binding]) -> None:
+        """Take the bindings of further functions too. The earlier bindings are among them, and have not changed."""
+        self._watched = [_watch(binding) for binding in bindings]
 
     def update(self, bindings: Sequence[Binding], pickled: Pickled) -> None:
         """Take the bindings of a further call, whose values equal the earlier ones. Raises: NeedsWorker."""
@@ -144,6 +160,11 @@ def _watch(binding: Binding) -> _Watched:
     for value in found:  # which grows
         found += itertools.islice(_members(value), MAX_MEMBERS + 1 - len(found))
     return _Watched(binding.value, [member for member in found[1:] if _is_data(member) and not is_decorated(member)])
+
+
+def watched_objects(value: object) -> list[object]:
+    """The objects whose identities `WorkerBindings` compares for a variable with this value."""
+    return [] if is_decorated(value) else [value, *_watch(Binding("", value)).members]
 
 
 def _members(value: object) -> Iterable[object]:

@@ -55,6 +55,8 @@ class Bundle(NamedTuple):
     bindings: list[Binding]
     private: list[bytes]
     """The pickles of the globals that are computed from the caller's environment."""
+    modules: Sequence[types.ModuleType] = ()
+    """The own modules that the caller has imported."""
 
 
 @dataclass
@@ -67,6 +69,19 @@ class ArgumentUses:
     modules: set[str] = field(default_factory=set)
     definitions: set[str] = field(default_factory=set)
     names: set[str] = field(default_factory=set)
+    files: set[str] = field(default_factory=set)
+    """The files of code by value. A worker without their lines only has poorer tracebacks."""
+
+    def __or__(self, other: ArgumentUses) -> ArgumentUses:
+        return ArgumentUses(
+            self.modules | other.modules,
+            self.definitions | other.definitions,
+            self.names | other.names,
+            self.files | other.files,
+        )
+
+    def covers(self, other: ArgumentUses) -> bool:
+        return other.modules <= self.modules and other.definitions <= self.definitions and other.names <= self.names
 
 
 def _public_names() -> dict[int, str]:
@@ -196,7 +211,8 @@ class _Pickler(picklers.Pickler):
 
     def _note_bindings(self, function: types.FunctionType, used: dict[str, object], *, is_main: bool) -> None:
         for name, value in used.items():
-            self._uses.bindings.append(Binding(name, value, ("__main__", name) if is_main else None))
+            binding = Binding(name, value, ("__main__", name), ("__main__", [name]))
+            self._uses.bindings.append(binding if is_main else Binding(name, value))
         for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
             with suppress(ValueError):  # the variable has no value yet
                 self._uses.bindings.append(Binding(name, cell.cell_contents))
@@ -361,6 +377,20 @@ def pickle_kept_call(
     return _bundle(function, setup, no_arguments, working_dir, environment, uses, first), buffer.getvalue()
 
 
+class ArgumentPickler:
+    """Pickles the calls of an executor, without the work that only a new worker's input needs."""
+
+    def __init__(self) -> None:
+        self._first = _Uses()
+
+    def dump(self, call: Call) -> tuple[bytes, ArgumentUses]:
+        """Raises: whatever pickling raises."""
+        uses = _Uses(generator_kinds=self._first.generator_kinds, public_names=self._first.public_names)
+        buffer = io.BytesIO()
+        _Pickler(buffer, uses, defines=False).dump(call)
+        return buffer.getvalue(), ArgumentUses(uses.modules, set(uses.definitions), uses.names, uses.files)
+
+
 def _share_uses(uses: _Uses, earlier: ArgumentUses) -> None:
     """Add what this call's arguments use to what earlier arguments have used, and the other way round."""
     earlier.modules |= uses.modules
@@ -368,6 +398,7 @@ def _share_uses(uses: _Uses, earlier: ArgumentUses) -> None:
     earlier.names |= uses.names
     uses.modules |= earlier.modules
     uses.names |= earlier.names
+    uses.files |= earlier.files
     definitions = {name: by_name("__main__", name) for name in sorted(earlier.definitions)}
     uses.definitions = {name: value for name, value in definitions.items() if callable(value)}
 
@@ -413,4 +444,4 @@ def _bundle(
     entries |= libraries.library(Path(cloudpickle.__file__).parent, "cloudpickle")  # an image may have none
     entries[f"{STANDIN}/orch.py"] = STANDIN_SOURCE.encode()
     loads = sorted(load_of(module).number for module in own.loaded().values())
-    return Bundle(entries, paths, script, loads, uses.bindings, uses.private)
+    return Bundle(entries, paths, script, loads, uses.bindings, uses.private, list(own.loaded().values()))

@@ -383,7 +383,7 @@ def _binding(variable: Variable) -> Binding:
     has_secret = any(isinstance(piece, str) for piece in variable.pieces)
     is_plain = len(variable.path) == 1 and not variable.aliases
     address = (variable.module, variable.path[0]) if is_callers and is_plain and not has_secret else None
-    return Binding(variable.name, look_up(variable.module, variable.path), address)
+    return Binding(variable.name, look_up(variable.module, variable.path), address, (variable.module, variable.path))
 
 
 def _note_shared_objects(variables: Sequence[Variable]) -> None:

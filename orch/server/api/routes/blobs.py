@@ -18,7 +18,7 @@ from orch.core.state.run_data import stored
 from orch.core.state.workloads.job_history import collected_job
 from orch.formats.run_data.archive_names import ARCHIVE_PREFIXES
 from orch.model.errors import BadRequest, NotFound
-from orch.model.levels import CANCELLED_RANGES_LEVEL
+from orch.model.levels import CANCELLED_RANGES_LEVEL, POOL_LEVEL
 from orch.model.run_data.owners import JobOwner, UploadOwner, owner_in
 from orch.model.run_data.stored import JobKey, Owner
 from orch.model.runs.arrays import holds_items
@@ -31,6 +31,7 @@ from orch.model.runs.calls import (
     MAX_RANGES,
     CancelledItems,
     Exchange,
+    Grant,
     Submission,
 )
 from orch.model.values import SECOND
@@ -178,8 +179,10 @@ async def exchange_calls(server: Server, query: Query) -> Any:
 
 @call("/v1/calls/submit", needs=DELETE_BLOBS, is_json=False, work=WorkClass.WAITING)
 async def submit_call(server: Server, query: Query) -> Any:
-    """Add a call to the job of a kept worker. `Call` in the response is null if the job takes no more calls.
+    """Add calls to the job of an executor or a kept worker: that of `Arguments`, and those of `MoreArguments`.
 
+    `Call` in the response is the position of the first call, or null if the job takes no more calls. `Count` is the
+    number of calls that were added, which is 1 until an upgrade is finalized.
     Only the token that has registered the job may add calls.
     """
     if not query.text("job"):  # a client of release 0.6.0 probes the route before its upload
@@ -190,12 +193,30 @@ async def submit_call(server: Server, query: Query) -> Any:
     except NotFound:  # the job was garbage-collected or purged
         return {"Call": None}
     grant = await server.call_logs.ask(to_server.EXCHANGE_CALLS, request)
-    return {"Call": grant.calls[0] if grant.calls else None}
+    return {"Call": grant.calls[0] if grant.calls else None, "Count": len(grant.calls)}
+
+
+@call("/v1/calls/withdraw", needs=DELETE_BLOBS, is_json=False, work=WorkClass.WAITING)
+async def withdraw_calls(server: Server, query: Query) -> Any:
+    """Cancel those of the body's `Calls` of an executor that no worker has claimed. The response lists these calls."""
+    if (query.body or b"").count(b",") >= MAX_BATCH:
+        raise TooLarge(f"a withdrawal has at most {MAX_BATCH} calls")
+    try:
+        calls = msgspec.json.decode(query.body or b"", type=Grant).calls
+    except msgspec.DecodeError as error:
+        raise BadRequest(f"the body is not a list of calls: {error}") from None
+    if not calls:
+        raise BadRequest("a withdrawal needs Calls, a list of positions")
+    await server.replica.read_barrier()
+    if server.state().level < POOL_LEVEL:  # the leader may not know the request
+        return {"Calls": []}
+    grant = await server.call_logs.ask(to_server.EXCHANGE_CALLS, CallRequest(job=job_of(query), withdraws=calls))
+    return {"Calls": list(grant.calls)}
 
 
 @call("/v1/calls/close", needs=DELETE_BLOBS, is_json=False, gives=None, params=JOB, work=WorkClass.WAITING)
 async def close_calls(server: Server, query: Query) -> None:
-    """Let the job of a kept worker take no further call. The worker exits once it has made the accepted calls.
+    """Let the job of an executor or a kept worker take no further call. It ends after the accepted calls.
 
     Only the token that has registered the job may do so.
     """
@@ -210,9 +231,11 @@ def _submission_of(body: bytes) -> Submission:
         submission = msgspec.json.decode(body, type=Submission)
     except msgspec.DecodeError as error:
         raise BadRequest(f"the body is not a call: {error}") from None
-    if not (0 < len(submission.key) <= MAX_KEY_LENGTH and submission.arguments):
+    if not (0 < len(submission.key) <= MAX_KEY_LENGTH and submission.arguments and all(submission.more_arguments)):
         raise BadRequest(f"a call needs Arguments, and a Key of 1 to {MAX_KEY_LENGTH} characters")
-    return submission
+    if len(submission.more_arguments) >= MAX_BATCH:
+        raise TooLarge(f"a submission has at most {MAX_BATCH} calls")
+    return replace(submission, count=1 + len(submission.more_arguments))
 
 
 @call("/v1/calls/cancel", needs=DELETE_BLOBS, is_json=False, work=WorkClass.WAITING)

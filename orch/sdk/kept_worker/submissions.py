@@ -1,0 +1,95 @@
+"""Adds calls to the job of a pool, and withdraws them."""
+
+from __future__ import annotations
+
+import base64
+import functools
+import itertools
+import secrets
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from typing import Final
+
+from orch.model.errors import NotFound, OrchError, UserError
+from orch.model.run_data.names import PART_BYTES, argument_part
+from orch.model.runs.calls import INLINE_ARGUMENT_BYTES, MAX_BATCH
+from orch.sdk.client import api
+from orch.sdk.jobs.handle import JobHandle
+from orch.sdk.launch.retries import patiently
+from orch.sdk.launch.transfers import Meter
+from orch.task.calls import heads
+
+STARTS: Final = 3
+"""A new job rejects its first call only if it is stopped at once, or if that call comes very late."""
+NO_START: Final = "each new worker was stopped before it got the call: see `orch ls`, and submit again"
+HEAD_BYTES: Final = 80
+"""What a head and its place in the request add to a call's arguments."""
+
+
+def batch_length(sizes: Iterable[int]) -> int:
+    """How many of the calls with these arguments fit into one submission. A large call has a submission to itself."""
+    totals = itertools.accumulate(size + HEAD_BYTES for size in sizes)
+    return max(sum(1 for _ in itertools.takewhile(lambda total: total <= INLINE_ARGUMENT_BYTES, totals)), 1)
+
+
+def add_calls(job: JobHandle, calls: Sequence[bytes], deadline: float | None = None) -> range:
+    """The positions of the first of these calls; none if the job takes no more calls. Raises: OrchError.
+
+    `calls` are pickled arguments, within `batch_length`. `deadline` is that of `patiently`.
+    """
+    key = secrets.token_hex(16)
+    if len(calls[0]) <= INLINE_ARGUMENT_BYTES:
+        return _send(job, key, [heads.inline(arguments) for arguments in calls], deadline)
+    try:
+        head = _store(job, key, calls[0], deadline)
+    except NotFound:  # the job was garbage-collected
+        return range(0)
+    except UserError, KeyboardInterrupt:
+        _discard(job, key)
+        raise
+    positions = _send(job, key, [head], deadline)
+    if not positions:
+        _discard(job, key)
+    return positions
+
+
+def withdraw_calls(job: JobHandle, positions: Iterable[int]) -> Iterator[int]:
+    """Cancel the calls that no worker has claimed, and yield their positions. Raises: OrchError."""
+    for batch in itertools.batched(positions, MAX_BATCH, strict=False):
+        request = functools.partial(
+            job.client.put, "/v1/calls/withdraw", {"Calls": batch}, job=job.id, namespace=job.namespace
+        )
+        yield from patiently(request).data["Calls"]
+
+
+def put_blob(job: JobHandle, name: str, data: bytes, deadline: float | None) -> None:
+    request = api.put_blob(name, data, job=job.id, namespace=job.namespace)
+    patiently(functools.partial(request.send, job.client), deadline)
+
+
+def _discard(job: JobHandle, key: str) -> None:
+    """Delete the arguments of a call that the job has not accepted, since other calls may need their space."""
+    with suppress(OrchError):  # they end with the job
+        api.delete_blobs(job=job.id, namespace=job.namespace, call_key=key).send(job.client)
+
+
+def _send(job: JobHandle, key: str, calls: Sequence[bytes], deadline: float | None) -> range:
+    first, *more = (base64.b64encode(head).decode() for head in calls)
+    submission = {"Key": key, "Arguments": first, "MoreArguments": more}
+    request = functools.partial(job.client.put, "/v1/calls/submit", submission, job=job.id, namespace=job.namespace)
+    response = patiently(request, deadline).data
+    if response["Call"] is None:
+        return range(0)
+    return range(response["Call"], response["Call"] + response.get("Count", 1))  # release 0.6.0 takes one call
+
+
+def _store(job: JobHandle, key: str, arguments: bytes, deadline: float | None) -> bytes:
+    """Upload large arguments as blobs of the job, and return the head that names the blobs."""
+    names = []
+    with Meter("Uploading", len(arguments)) as meter:
+        for number, start in enumerate(range(0, len(arguments), PART_BYTES)):
+            part = arguments[start : start + PART_BYTES]
+            names.append(argument_part(key, number))
+            put_blob(job, names[-1], part, deadline)
+            meter.advance(len(part))
+    return heads.stored(arguments, " ".join(names))

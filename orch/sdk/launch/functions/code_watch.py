@@ -1,0 +1,86 @@
+"""Tells in microseconds that a bundle's code and globals are as they were, so that an executor need not build it again.
+
+The watch may report a change that is none. The fingerprint (`fingerprint.py`) then decides.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import operator
+import pickle
+import types
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import Any, final
+
+from orch.sdk.launch.functions.bindings import watched_objects
+from orch.sdk.launch.functions.bundle import Bundle
+from orch.task.calls.picklers import CACHED, is_decorated
+from orch.task.calls.values import look_up
+
+_ATOMS = frozenset({str, bytes, int, float, bool, complex, type(None), types.ModuleType, types.BuiltinFunctionType})
+
+
+class _Digest:
+    """A pickler's file."""
+
+    def __init__(self) -> None:
+        self.hash = hashlib.sha256()
+        self.write = self.hash.update
+
+
+class _Outliner(pickle.Pickler):
+    """Writes code as its identity, with the values that a program can change in that code."""
+
+    def reducer_override(self, value: Any) -> Any:
+        if value is list:
+            return NotImplemented
+        if isinstance(value, types.FunctionType):
+            parts = [id(value.__code__), value.__defaults__, value.__kwdefaults__, vars(value)]
+            for cell in value.__closure__ or ():
+                with suppress(ValueError):  # the variable has no value yet
+                    parts.append(cell.cell_contents)
+        elif isinstance(value, type) and value.__module__ == "__main__":
+            members = [member for name, member in vars(value).items() if not name.startswith(("__", "_abc_"))]
+            parts = [id(member) if hasattr(type(member), "__get__") else member for member in members]
+        elif isinstance(value, type | types.ModuleType):
+            parts = [id(value)]
+        elif is_decorated(value) or type(value) is CACHED:
+            parts = [value.__wrapped__]
+        else:
+            return NotImplemented
+        return list, (), None, iter(parts)  # as items, which may refer to the value itself
+
+
+@final
+class CodeWatch:
+    """Of a bundle that was just built with these `definitions` of `__main__` and this `setup`."""
+
+    def __init__(self, bundle: Bundle, definitions: Iterable[str], setup: object) -> None:
+        self._places = [binding.place for binding in bundle.bindings if binding.place]
+        self._places += [("__main__", [name]) for name in definitions]
+        self._fixed = [setup, *(binding.value for binding in bundle.bindings if not binding.place)]
+        self._modules = bundle.modules
+        self._objects, self._digest = self._observe()
+
+    def is_unchanged(self) -> bool:
+        objects, digest = self._observe()
+        is_same = len(objects) == len(self._objects) and all(map(operator.is_, objects, self._objects, strict=True))
+        return is_same and digest is not None and digest == self._digest
+
+    def _observe(self) -> tuple[list[object], bytes | None]:
+        """The objects whose identities count, and a digest of their contents; None if they cannot be pickled."""
+        values = [look_up(module, path) for module, path in self._places]
+        objects = [*values, *(vars(module).get("__spec__") for module in self._modules)]  # a reload replaces a spec
+        mutable = [value for value in (*values, *self._fixed) if type(value) not in _ATOMS]
+        if not mutable:
+            return objects, b""
+        for value in mutable:
+            if type(value) is not types.FunctionType:
+                objects += watched_objects(value)
+        digest = _Digest()
+        try:
+            _Outliner(digest, pickle.HIGHEST_PROTOCOL).dump(mutable)
+        except Exception:  # any class may raise anything while it is pickled
+            return objects, None
+        return objects, digest.hash.digest()
