@@ -82,7 +82,8 @@ class IdleWorkers:
             self._live_output[worker] = running[0], output
 
     def live_output(self, call: int) -> PrintedOutput | None:
-        return next((output for running, output in self._live_output.values() if running == call), None)
+        """The newest report, since a call may start again on another worker."""
+        return dict(self._live_output.values()).get(call)
 
     def with_live_output(self, entry: LogEntry) -> LogEntry:
         """Add what a running call has printed to the entry that cancels the call, since no worker will report it."""
