@@ -71,14 +71,26 @@ class Upload:
 
     @property
     def is_large(self) -> bool:
-        """Whether sending takes long enough to first check all that could reject the run."""
-        return self._bytes > BATCH_BYTES
+        """Whether the changes since the last upload take long enough to first check all that could reject the run."""
+        known_bytes = sum(entry.size for group in self._unchanged_groups for entry, _ in group)
+        return self._bytes - known_bytes > BATCH_BYTES
+
+    @functools.cached_property
+    def _stamps(self) -> Mapping[bytes, Stamp]:
+        return {_CODE + os.fsencode(name): stamp for name, stamp in self._tree.files.items()}
+
+    @functools.cached_property
+    def _unchanged_groups(self) -> list[upload_index.Group]:
+        groups = upload_index.load(self._tree.root) if self._tree_bytes >= MIN_PACK_BYTES else []
+        stamps = self._stamps
+        return [group for group in groups if all(stamps.get(entry.path) == stamp for entry, stamp in group)]
 
     def store(self, client: Client, job: JobKey, release: str = "") -> None:
         """Send what the store lacks, and commit the input of the run, or of a service's release. Raises: OrchError."""
+        may_take_long = self._bytes > BATCH_BYTES  # the store may have lost the last upload
         try:
-            with open_store(client, job, OUTAGE_SECONDS if self.is_large else RETRY_SECONDS) as remote:
-                if self.is_large:
+            with open_store(client, job, OUTAGE_SECONDS if may_take_long else RETRY_SECONDS) as remote:
+                if may_take_long:
                     self._check_room(remote)
                 for _ in range(TRIES - 1):
                     with suppress(ChunksMissing, FileShrank):
@@ -147,9 +159,8 @@ class Upload:
 
     def _pack_tree(self, sender: Sender, meter: Meter) -> Sequence[Entry]:
         root = self._tree.root
-        unread = {_CODE + os.fsencode(name): stamp for name, stamp in self._tree.files.items()}
-        groups = upload_index.load(root) if self._tree_bytes >= MIN_PACK_BYTES else []
-        groups = [group for group in groups if all(unread.get(entry.path) == stamp for entry, stamp in group)]
+        unread = dict(self._stamps)
+        groups = self._unchanged_groups
         missing = sender.keep(chunks_of(group[0][0] for group in groups))
         groups = [group for group in groups if missing.isdisjoint(split_digests(group[0][0].chunks))]
         unchanged = [entry for group in groups for entry, _ in group]
@@ -167,6 +178,7 @@ class Upload:
         entries = packer.entries()
         if new_groups := upload_index.groups_of(entries, settled):
             upload_index.save(root, groups + new_groups)
+            del self._unchanged_groups
         return [*unchanged, *entries]
 
 

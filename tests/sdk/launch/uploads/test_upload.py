@@ -50,6 +50,15 @@ def test_unchanged_files_are_neither_read_nor_sent_again(tmp_path, opened):
     assert store.put_bytes < 20_000
 
 
+def test_only_changed_files_make_an_upload_large(tmp_path, opened, monkeypatch):
+    monkeypatch.setattr(upload, "BATCH_BYTES", 8 << 20)
+    assert upload.Upload({}, {}, survey(tmp_path)).is_large
+    uploaded(survey(tmp_path), Chunks())
+    assert not upload.Upload({}, {}, survey(tmp_path)).is_large
+    (tmp_path / "large").write_bytes(bytes(9 << 20))
+    assert upload.Upload({}, {}, survey(tmp_path)).is_large
+
+
 def test_an_edit_that_keeps_the_size_and_the_time_is_uploaded(tmp_path, opened):
     store = Chunks()
     before = uploaded(survey(tmp_path), store)["large"]
