@@ -14,7 +14,7 @@ from orch.formats.run_data.item_listings import ItemFile
 from orch.formats.run_data.listed_blocks import ListedBlocks
 from orch.model.errors import BadRequest, DataLost, Forbidden, NotFound
 from orch.model.run_data.stored import split_digests
-from orch.model.runs.calls import ITEM_WORK, Outcome
+from orch.model.runs.calls import ITEM_WORK, Outcome, item_slot
 from orch.model.runs.item_records import Span
 from orch.sdk.array import item_outputs
 from orch.sdk.client import api
@@ -116,11 +116,23 @@ def test_an_output_that_no_item_wrote_is_named(space, tmp_path):
 
 def test_an_item_without_an_outcome_gives_the_files_of_its_last_interruption(space, tmp_path):
     register(space, 2)
-    interrupt(space, {"0/out/a": "partial", "1/out/b": "earlier"})
-    interrupt(space, {"1/out/b": "later"})
-    finish(space, [0], {"0/out/a": "final"})
+    first = interrupt(space, {"0/out/a": "partial"}, item_slot(0))
+    interrupt(space, {"1/out/b": "earlier", "1/earlier": "x"}, item_slot(1))
+    interrupt(space, {"1/out/b": "later", "1/notes": "other"}, item_slot(1))
+    finish_with_listing(space, 0, [("out/a", "file", 5, "", hashlib.sha256(b"final").hexdigest())], b"final")
     warning = "Warning: the files of interrupted items are not final: 1"
     assert download(space, tmp_path) == ({"out/a": "final", "out/b": "later"}, [warning])
+    assert sizes_of(space, kind="new files") == {"notes": 5}
+    assert sizes_of(space, generation=first) == {"out/a": 7}
+
+    def served(**params):
+        rows = space.client.get("/v1/tree", namespace=space.name, job="run", **params).data["Items"]
+        return [(row.get("Item"), row["Name"], row["Size"]) for row in rows]
+
+    assert served() == [(0, "out/a", 5), (1, "out/b", 5)] and served(item=0) == [(0, "out/a", 5)]
+    assert (served(role="changes"), served(generation=first)) == ([(1, "notes", 5)], [(None, "out/a", 7)])
+    content = space.client.read("/v1/tree/file", namespace=space.name, job="run", item=1, name="out/b")
+    assert b"".join(content) == b"later"
 
 
 def test_listings_of_feature_level_4_are_downloaded_beside_manifests(space, tmp_path):

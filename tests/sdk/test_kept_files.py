@@ -1,6 +1,7 @@
 """Each kind of run keeps what it writes, on a cluster and without a declared output."""
 
 import os
+import re
 import subprocess
 from pathlib import Path
 
@@ -130,6 +131,35 @@ MODELS = {f"model.item-{index}.pt": b"%d" % index for index in range(3)}
 
 def listed_by_the_server(running, job, role="outputs"):
     return running.cluster.client.get("/v1/tree", job=job.id, role=role).data
+
+
+FAILS_ONCE = 'mkdir "$NOMAD_ALLOC_DIR/$ORCH_ARRAY_INDEX" 2>/dev/null && exit 1 || true'
+
+
+@pytest.mark.parametrize("reuse", [False, True])
+def test_a_retried_item_starts_over_and_its_failed_attempt_can_be_fetched(settings, tmp_path, reuse):
+    script = f"echo row >> rows-$ORCH_ARRAY_INDEX; {FAILS_ONCE}; echo last >> rows-$ORCH_ARRAY_INDEX"
+    job = orch.run_command("sh", "-c", script, array="0-1", max_parallel=1, retries=1, reuse=reuse, **settings)
+    assert downloaded(job, tmp_path) == {"rows-0": b"row\nlast\n", "rows-1": b"row\nlast\n"}
+    generations = re.findall(r"Item \d has left no checkpoint.* -generation[ =](\w+)", "\n".join(job.logs(stderr=True)))
+    assert len(generations) == 2
+    job.download(tmp_path / "failed", generation=generations[1])
+    assert files(tmp_path / "failed") == {"rows-1": b"row\n"}
+
+
+@pytest.mark.parametrize("retries", [0, 1])
+def test_an_item_that_continues_from_its_save_has_its_files(settings, tmp_path, retries):
+    """Without retries, `orch job retry` runs the item on a new worker."""
+    script = """
+        mkdir -p out parent; for name in out/rows parent/rows ../rows ../home/rows; do echo row >> $name; done
+        [ -e "$ORCH_CHECKPOINT_DIR/step" ] || { echo 1 > "$ORCH_CHECKPOINT_DIR/step"; exit 1; }
+    """
+    job = orch.run_command("sh", "-c", script, array="0", retries=retries, outputs=["out"], **settings)
+    if not retries:
+        job.retry_failed(TIMEOUT)
+    job.wait("complete", TIMEOUT)
+    names = ("out/rows", "parent/rows", "parent_/rows", "home/rows")
+    assert downloaded(job, tmp_path, paths=names) == dict.fromkeys(names, b"row\nrow\n")
 
 
 def test_each_item_of_an_array_keeps_its_model(running, settings, tmp_path):

@@ -6,7 +6,7 @@ import posixpath
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
-from orch.core.run_data.item_manifests import with_worker_names
+from orch.core.run_data.item_manifests import with_attempt_as_outputs, with_rank_names, with_worker_names
 from orch.core.run_data.manifest import Manifest, contested, merge
 from orch.model.run_data.data_refs import Publish
 from orch.model.run_data.generations import by_slot, warning_of, with_same_files
@@ -36,7 +36,8 @@ def first_part(generation: Generation) -> Part:
 def chosen_files(generation: Generation, read_ranks: ReadRanks) -> JobFiles:
     """The files of a generation that the user has named."""
     ranks = read_ranks(generation)
-    return JobFiles([generation], [merge(ranks)], warning_of(generation), frozenset(contested(ranks)))
+    files = with_attempt_as_outputs(merge(with_rank_names(ranks)))
+    return JobFiles([generation], [files], warning_of(generation), frozenset(contested(ranks)))
 
 
 def current_files(
@@ -60,7 +61,7 @@ def current_files(
             continue
         in_slot = slots[part.slot]
         ranks = read_ranks(in_slot[0])
-        manifest = merge(ranks)
+        manifest = merge(with_rank_names(ranks))
         if version is None or _is_same_work(manifest, version, versions[max(versions)]):
             generations.append(in_slot[0])
             manifests.append(manifest)

@@ -7,11 +7,15 @@ import posixpath
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
+from typing import Final
 
 from msgspec.structs import replace
 
-from orch.core.run_data.manifest import Entry, Kind, Manifest
+from orch.core.run_data.manifest import Entry, Kind, Manifest, Role
 from orch.core.run_data.tree import ancestors
+from orch.model.runs.item_records import INTERRUPTED
+
+_INTERRUPTED: Final = INTERRUPTED + b"/"
 
 
 def outputs_by_item(manifest: Manifest, declared: Sequence[str], prefix: bytes = b"") -> dict[int, list[Entry]]:
@@ -23,11 +27,29 @@ def outputs_by_item(manifest: Manifest, declared: Sequence[str], prefix: bytes =
     return _by_item(manifest, prefix, lambda path: not roots or (path + b"/").startswith(roots))
 
 
-def changes_by_item(manifest: Manifest, declared: Sequence[str]) -> dict[int, list[Entry]]:
+def changes_by_item(manifest: Manifest, declared: Sequence[str], prefix: bytes = b"") -> dict[int, list[Entry]]:
     """As `outputs_by_item`, but the other files and links of a run that has `declared` outputs."""
     roots = _roots(declared)
     files = replace(manifest, entries=tuple(entry for entry in manifest.entries if entry.kind is not Kind.DIRECTORY))
-    return _by_item(files, b"", lambda path: bool(roots) and not (path + b"/").startswith(roots))
+    return _by_item(files, prefix, lambda path: bool(roots) and not (path + b"/").startswith(roots))
+
+
+def interrupted_files(oldest_first: Iterable[Manifest], declared: Sequence[str], role: Role) -> dict[int, list[Entry]]:
+    """By item, the outputs or the changes of the last attempt whose files are in one of these generations."""
+    split = changes_by_item if role is Role.CHANGES else outputs_by_item
+    newest: dict[int, list[Entry]] = {}
+    for generation in oldest_first:
+        in_role = split(generation, declared, _INTERRUPTED)
+        newest |= {item: in_role.get(item, []) for item in outputs_by_item(generation, (), _INTERRUPTED)}
+    return {item: entries for item, entries in newest.items() if entries}
+
+
+def with_attempt_as_outputs(generation: Manifest) -> Manifest:
+    """An item's generation as that of a run without declared outputs. Any other generation stays as it is."""
+    entries = (entry for files in outputs_by_item(generation, (), _INTERRUPTED).values() for entry in files)
+    if outputs := tuple(replace(entry, path=b"local/code/" + entry.path) for entry in entries):
+        return replace(generation, outputs=(), edited=outputs)
+    return generation
 
 
 def unwritten(declared: Sequence[str], written: Iterable[bytes]) -> list[str]:
@@ -72,6 +94,26 @@ def with_worker_names(workers: Sequence[Manifest]) -> Sequence[Manifest]:
     return [
         replace(files, edited=tuple(map(partial(rename, next(numbers)), files.edited))) if files.edited else files
         for files in workers
+    ]
+
+
+def with_rank_names(ranks: Sequence[Manifest]) -> Sequence[Manifest]:
+    """With a name of its own for each version of an undeclared file that differs from the lowest rank's version."""
+    if len(ranks) == 1:
+        return ranks
+    first = {entry.path: entry for manifest in reversed(ranks) for entry in manifest.edited}
+    used = {*first, *ancestors(first)}
+
+    def named(entry: Entry, rank: int) -> Entry:
+        if (entry.digest, entry.target) == (first[entry.path].digest, first[entry.path].target):
+            return entry
+        path = next(free for free in _candidates(entry.path, b"rank-%d" % rank) if free not in used)
+        used.add(path)
+        return replace(entry, path=path, uploaded_digest=b"")
+
+    return [
+        replace(manifest, edited=tuple(named(entry, rank) for entry in manifest.edited))
+        for rank, manifest in enumerate(ranks)
     ]
 
 

@@ -6,7 +6,8 @@ therefore renames the files. For item 7 with the checkpoint `local/code/ckpt` an
 | In the task's directory | In the item's generation |
 |---|---|
 | `local/code/ckpt/step` | `local/checkpoint/item-7/step` |
-| `local/code/out/a`, if the item was interrupted | `interrupted/7/out/a` |
+| `local/code/out/a`, after an attempt that has not succeeded | `interrupted/7/out/a` |
+| `local/results/b`, likewise | `interrupted/7/parent/b`, and the link `places/parent` to `local` |
 
 `node/task_hooks/items.py` and `node/run_data/tasks/item_data.py` do the I/O.
 """
@@ -22,12 +23,14 @@ from msgspec.structs import replace
 from orch.core.run_data import manifest as manifests
 from orch.core.run_data import tree
 from orch.core.run_data.lineage import Lineage
-from orch.core.run_data.manifest import Entry, Manifest
+from orch.core.run_data.manifest import Entry, Kind, Manifest
 from orch.core.run_data.places import places_for
 from orch.model.runs.item_records import CHECKPOINTS, INTERRUPTED
+from orch.task import layout
 
 _SHARING_KEYS: Final = frozenset({"ipc_mode", "volumes", "mount", "mounts"})
 """The keys of a driver's config by which a task can reach the shared memory of the host or of another task."""
+_PLACES: Final = b"places/"
 _SIGNALLED: Final = 128
 """A shell or a container's first process reports a signal as an exit code above this number."""
 
@@ -111,4 +114,17 @@ def item_generation(files: Manifest, item: Item, outputs: Collection[bytes]) -> 
     prefix = INTERRUPTED + b"/%d/" % item.number
     places = places_for(output_entries, output_entries)
     written = [replace(entry, path=prefix + places.name(entry.path)) for entry in output_entries]
-    return replace(files, entries=(*saved, *written), checkpoint=tree.parent_of(CHECKPOINTS))
+    origins = {places.home: layout.HOME, places.parent: layout.LOCAL} if written else {}
+    links = [Entry(_PLACES + place, Kind.SYMLINK, target=origin.encode()) for place, origin in origins.items()]
+    return replace(files, entries=(*saved, *written, *links), checkpoint=tree.parent_of(CHECKPOINTS))
+
+
+def attempt_files(generation: Manifest, item: Item) -> list[Entry]:
+    """The outputs that `item_generation` has renamed, at the paths where the item wrote them."""
+    origins = {link.path.removeprefix(_PLACES): link.target for link in generation.below([_PLACES.rstrip(b"/")])}
+    files = []
+    for entry in moved(generation.entries, INTERRUPTED + b"/%d" % item.number, b""):
+        place, separator, rest = entry.path.removeprefix(b"/").partition(b"/")
+        top = origins.get(place, layout.CODE.encode() + b"/" + place)
+        files.append(replace(entry, path=top + separator + rest))
+    return files

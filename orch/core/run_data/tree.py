@@ -67,7 +67,7 @@ class Baseline(msgspec.Struct, frozen=True, kw_only=True):
     edited: tuple[Entry, ...] = ()
     """The undeclared files that earlier attempts have stored."""
     has_edits_on_disk: bool = False
-    """Whether the node has restored those files, as it does for a run whose outputs they are."""
+    """Whether the node has restored those files. A node of 0.6.0 has only carried them to the next generation."""
 
     def is_untouched(self, path: bytes, status: Status) -> bool:
         """New or deleted files do not count as a change of their directory."""

@@ -19,7 +19,7 @@ import threading
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Final, Literal, final
 
@@ -31,14 +31,15 @@ from orch.common.run_data.wire import receive_exactly
 from orch.core.lifecycle.restart import ExitResult
 from orch.core.run_data import items, tree
 from orch.core.run_data.items import Item
-from orch.core.run_data.lineage import Ending
+from orch.core.run_data.lineage import Ending, Lineage
 from orch.core.run_data.manifest import Kind
 from orch.model.errors import BadRequest, DataLost, DiskFull, OrchError
 from orch.model.runs.kinds import has_items
 from orch.node.processes.freezer import Freezer
 from orch.node.run_data.host.scanner import Cursor, walk
 from orch.node.run_data.tasks import declarations, storer
-from orch.node.run_data.tasks.item_data import ItemData, list_spool
+from orch.node.run_data.tasks.declared import keeps_all
+from orch.node.run_data.tasks.item_data import ItemData, list_spool, other_files
 from orch.node.run_data.tasks.item_mark import IDLE, KILLED, MARK_FILE, Mark, checked_path, decoded, read_mark
 from orch.node.run_data.tasks.item_saves import ItemSaves, ItemStart
 from orch.node.run_data.tasks.polls import StorePolls
@@ -49,6 +50,7 @@ from orch.node.state.context import TaskContext, TaskControl
 from orch.node.task_hooks.base import Watch
 from orch.node.task_hooks.results import WorkerSocketHook
 from orch.node.task_hooks.run_data import ending_of, gives_up_storing
+from orch.task.pasting import shell_command
 
 MAX_REQUEST_BYTES: Final = 8 << 20
 """Bounds the agent's memory. The worker splits longer lists of paths (`FETCHED_FILES` in `item_space.py`)."""
@@ -62,13 +64,20 @@ class _Request(msgspec.Struct, frozen=True):
     | `describe` | at its start, to learn which files are the upload's |
     | `restore_upload` | an item has changed uploaded files, which the next item needs as they were |
     | `restore_checkpoint` | before an item that has a stored checkpoint |
-    | `retry_checkpoint` | between two attempts of an item |
+    | `retry_checkpoint` | between two attempts of an item that has a save |
+    | `store_attempt` | between two attempts of an item that starts over, if the first has written files |
     | `store_checkpoint` | after an item's last attempt |
     | `store_outputs` | a directory has the outputs of a batch of items |
     """
 
     action: Literal[
-        "describe", "restore_upload", "restore_checkpoint", "retry_checkpoint", "store_checkpoint", "store_outputs"
+        "describe",
+        "restore_upload",
+        "restore_checkpoint",
+        "retry_checkpoint",
+        "store_attempt",
+        "store_checkpoint",
+        "store_outputs",
     ]
     paths: tuple[str, ...] = ()
     position: int = 0
@@ -77,6 +86,8 @@ class _Request(msgspec.Struct, frozen=True):
     """The item's number for the user, as in `Item.number`."""
     ending: Ending = "deliberate"
     """How the item's attempt has ended."""
+    files: tuple[str, ...] = ()
+    """What a failed attempt has written outside the checkpoint."""
     is_optional: bool = False
     """The item needs no stored checkpoint. But if a poll has stored a save, the final files must replace that save."""
 
@@ -155,6 +166,8 @@ class ItemsHook(WorkerSocketHook):
                 self._restore_checkpoint(Item(request.position, request.index, directory), data)
             case "retry_checkpoint", [directory]:
                 self._retry_checkpoint(Item(request.position, request.index, directory), request.ending, data)
+            case "store_attempt", [directory]:
+                self._store_attempt(Item(request.position, request.index, directory), request, data)
             case "store_checkpoint", [directory]:
                 self._store_checkpoint(Item(request.position, request.index, directory), request, data)
             case _:
@@ -213,6 +226,24 @@ class ItemsHook(WorkerSocketHook):
         if lineage.should_go_back:
             self._restore_checkpoint(item, data)
 
+    def _store_attempt(self, item: Item, request: _Request, data: ItemData) -> None:
+        """Store the files that the worker is about to undo. The retry does not wait for room."""
+        files = list(map(checked_path, request.files))
+        exited_at = time.monotonic()
+        with self._lock:
+            saves = self._saves_of(item)
+            lineage = saves.note_exit(request.ending, open_at_end=(), exited_at=exited_at, was_stopped=False)
+            try:
+                lineage = data.store_checkpoint(item, lineage, files)
+            except DiskFull as error:
+                raise BadRequest(str(error)) from None
+            finally:
+                saves.note_retry(lineage)
+        command = shell_command("orch job outputs", self.context.alloc.alloc.job_id, generation=lineage.base)
+        self._notices.print(
+            f"Item {item.number} has left no checkpoint, so it starts over. `{command}` downloads that attempt's files"
+        )
+
     def _store_checkpoint(self, item: Item, request: _Request, data: ItemData) -> None:
         """Store the final checkpoint of a finished item."""
         exited_at = time.monotonic()
@@ -221,7 +252,7 @@ class ItemsHook(WorkerSocketHook):
             self._finished = item
             if saves.has_stored or not request.is_optional:
                 lineage = saves.note_exit(request.ending, open_at_end=(), exited_at=exited_at, was_stopped=False)
-                data.store_checkpoint(item, lineage)
+                data.store_checkpoint(item, lineage, list(map(checked_path, request.files)))
 
     def poststart(self, control: TaskControl, *, is_restored: bool) -> Watch | None:
         """Store the running item's checkpoint from now on, so that the loss of the node costs little."""
@@ -301,18 +332,30 @@ class ItemsHook(WorkerSocketHook):
         self, item: Item, mark: Mark, ending: Ending, exited_at: float, *, was_stopped: bool
     ) -> None:
         """Store the files of the item during which the worker has exited. The allocation's end waits for that."""
-        context = self.context
         notices = self._notices
-        waiting_text = f"The task has exited, and waits until the files of item {item.number} can be stored"
         if self._polls and ending == "killed":  # the kill may lie well before the report of the exit
             exited_at = min(exited_at, self._polls.last_seen_alive())
         try:
             open_at_end = self._polls.open_at_end(ending, exited_at) if self._polls else ()
             lineage = self._saves_of(item).note_exit(ending, open_at_end, exited_at, was_stopped=was_stopped)
-            with Transfer(
-                context, notices, waiting_text, lambda seconds: gives_up_storing(context, seconds)
-            ) as transfer:
-                ItemData(context, transfer.remote).store_interrupted(item, mark, lineage)
+            self._commit_interrupted(item, mark, lineage)
             notices.resolve(f"The files of item {item.number} are stored")
         except (OrchError, OSError) as error:
             notices.tell(f"Cannot store the checkpoint and outputs of item {item.number}: {error}")
+
+    def _commit_interrupted(self, item: Item, mark: Mark, lineage: Lineage) -> None:
+        """Wait for room for the item's outputs, and keep as many of its other files as fit."""
+        context = self.context
+        waiting_text = f"The task has exited, and waits until the files of item {item.number} can be stored"
+        gives_up = partial(gives_up_storing, context)
+        others = other_files(context, mark)
+        while True:
+            is_optional = bool(others.kept) and not keeps_all(context)
+            try:
+                with Transfer(context, self._notices, waiting_text, gives_up, is_optional=is_optional) as transfer:
+                    ItemData(context, transfer.remote).store_interrupted(item, mark, lineage, others)
+                return
+            except BadRequest, DiskFull:
+                if not is_optional:
+                    raise
+                others = others.halved()

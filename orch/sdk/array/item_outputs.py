@@ -14,7 +14,13 @@ from msgspec.structs import replace
 from orch.common.run_data.remote import Remote
 from orch.common.run_data.transfer import read_content, read_generation
 from orch.core.run_data import manifest as manifests
-from orch.core.run_data.item_manifests import changes_by_item, outputs_by_item, unwritten, with_item_names
+from orch.core.run_data.item_manifests import (
+    changes_by_item,
+    interrupted_files,
+    outputs_by_item,
+    unwritten,
+    with_item_names,
+)
 from orch.core.run_data.manifest import Entry, Manifest, Role
 from orch.core.run_data.stored_trees import Tree, tree_of
 from orch.core.run_data.tree import is_within
@@ -22,7 +28,7 @@ from orch.formats.run_data.listed_blocks import ListedBlocks
 from orch.model.errors import NotFound
 from orch.model.responses.job_blocks import ArrayRun
 from orch.model.run_data.stored import Generation, JobKey
-from orch.model.runs.item_records import INTERRUPTED, decode_head, files_of
+from orch.model.runs.item_records import decode_head, files_of
 from orch.sdk.client.sync_client import Client
 from orch.sdk.function.results import OutcomeReader
 from orch.sdk.launch.downloads.checkout import decoded
@@ -67,7 +73,9 @@ class ItemOutputs:
         """The other files for which the store had no room."""
         self._indexes: set[int] = set()
         outputs, changes = self._finished()
-        interrupted = self._interrupted(generations) if len(self._indexes) < array["Items"] else []
+        attempts = self._read_attempts(generations) if len(self._indexes) < array["Items"] else []
+        interrupted = self._interrupted(attempts, Role.OUTPUTS)
+        changes += self._interrupted(attempts, Role.CHANGES)
         self._interrupted_items = sorted({output.item for output in interrupted})
         outputs += interrupted
         self._unwritten = unwritten(self.declared, (output.entry.path for output in outputs))
@@ -126,12 +134,17 @@ class ItemOutputs:
                 self.not_stored.append(f"{name} (item {index_text})")
         return sorted(outputs, key=attrgetter("item")), sorted(changes, key=attrgetter("item"))
 
-    def _interrupted(self, generations: Sequence[Generation]) -> list[_Output]:
-        """What the items without an outcome had written when their workers ended."""
-        newest: dict[int, list[Entry]] = {}
+    def _read_attempts(self, generations: Sequence[Generation]) -> list[Manifest]:
+        """Oldest first."""
+        attempts = []
         for generation in reversed(generations):
             with suppress(NotFound):  # a running item has replaced the generation
-                newest |= outputs_by_item(read_generation(self._remote, generation), self.declared, INTERRUPTED + b"/")
+                attempts.append(read_generation(self._remote, generation))
+        return attempts
+
+    def _interrupted(self, attempts: Sequence[Manifest], role: Role) -> list[_Output]:
+        """What the items without an outcome had written when their last attempts ended."""
+        newest = interrupted_files(attempts, self.declared, role)
         indexes = sorted(newest.keys() - self._indexes)
         return [_Output(index, entry) for index in indexes for entry in newest[index]]
 

@@ -5,12 +5,12 @@ item. So the items share the worker's directories, and the worker undoes what ea
 
 | After | Undone |
 |---|---|
-| a failed attempt that is retried | processes, shared memory, and all files; after a save, only the declared outputs |
+| a failed attempt that is retried | processes and shared memory; without a save also its files, which the node stores |
 | an item | processes, shared memory, packages, and all files of `local` and `tmp` |
 | an item, with `reuse` | processes, System V shared memory, the outputs and the checkpoint |
 
 Example: item 3 writes `out/a`, `ckpt/step` and `notes`, and fails. Its retry finds `ckpt/step` and `notes`, and fails
-too. The node stores `ckpt/step` for `orch job retry`, and the other files go with the outcome. Item 4 finds none.
+too. The node stores all three for `orch job retry`, and `out/a` and `notes` go with the outcome. Item 4 finds none.
 With `reuse`, `notes` stays for the later items, and the node stores that file when the worker exits.
 
 The file `running` names the running item. If the worker is killed, that *mark* tells the node whose checkpoint to
@@ -94,6 +94,10 @@ class ItemSpace:
         self._checkpoint = f"{self._code}/{checkpoint}" if checkpoint else f"{local}/{DEFAULT_CHECKPOINT}"
         self._is_checkpoint_named = bool(checkpoint)
         self._is_checkpoint_restored = False
+        self._has_restored_save = False
+        """Whether the restored generation had a checkpoint, and not only the files of an attempt."""
+        self._of_earlier_items: set[str] = set()
+        """With `reuse`: the paths that earlier items have left changed."""
         self._position = 0
         self._index = 0
 
@@ -133,7 +137,7 @@ class ItemSpace:
         """Restore the item's checkpoint, and mark the item as running. Raises: Rejected if the restore fails."""
         self._position = position
         self._index = index
-        self._is_checkpoint_restored = False
+        self._is_checkpoint_restored = self._has_restored_save = False
         if has_checkpoint:
             try:
                 self._ask_about_checkpoint("restore_checkpoint")
@@ -141,30 +145,48 @@ class ItemSpace:
                 self._reset_changes()  # the next item must not find a part of this checkpoint
                 raise
             self._is_checkpoint_restored = True
+            restored = self._files.changes()
+            self._has_restored_save = restored is not None and self._touches_checkpoint(restored)
         kills = self._kills if position in self.interrupted else 0
         os.pwrite(self._mark, MARK % (RUNNING, position, index, kills), 0)
 
     def prepare_retry(self, *, was_killed: bool) -> None:
         """Prepare the next attempt of a failed item. Like a restarted run, that starts over unless it has a save."""
         changes = self._end_attempt()
-        has_saved = changes is not None and self._touches_checkpoint(changes)
-        starts_over = not (self._reuses or self._is_checkpoint_restored or has_saved)
-
-        def is_reset(path: str) -> bool:
-            return is_within(path, [*self._outputs, *self._memory]) and not is_within(path, [self._checkpoint])
-
-        if changes and starts_over:
-            self._files.undo(changes)
+        has_save = self._has_restored_save or (changes is not None and self._touches_checkpoint(changes))
+        ending = item_rules.checkpoint_ending(has_failed=True, was_killed=was_killed)
+        if changes and has_save:
+            self._files.undo_part(changes, lambda path: is_within(path, self._memory))
         elif changes:
-            self._files.undo_part(changes, is_reset)
+            self._start_over(changes, ending)
         if changes:
             self._enter_working_directory()
-        if self._is_checkpoint_restored or has_saved:
-            ending = item_rules.checkpoint_ending(has_failed=True, was_killed=was_killed)
+        if has_save:
             try:  # the node decides whether the attempt starts from an earlier save
                 self._ask_about_checkpoint("retry_checkpoint", ending=ending)
             except Rejected as rejection:
                 self._warn_of_checkpoint(rejection)
+
+    def _start_over(self, changes: Changes, ending: str) -> None:
+        """Have the node store the failed attempt's files, and undo them. What earlier items have left stays."""
+        earlier = self._of_earlier_items
+        # The attempt may have moved an earlier item's results into a file of its own.
+        has_taken_files = not earlier.issubset({*changes.written, *changes.lost})
+
+        def is_attempts(path: str) -> bool:
+            return is_within(path, [*self._outputs, *self._memory]) or not (has_taken_files or path in earlier)
+
+        results = self._results(changes, with_others=True)
+        if files := self._files_for_node({path: results[path] for path in filter(is_attempts, results)}):
+            try:
+                self._ask_about_checkpoint("store_attempt", ending=ending, files=files)
+            except Rejected as rejection:
+                warning = f"the files of a failed attempt of item {self._index} are not stored: {rejection}"
+                print(f"warning: {warning}", file=sys.stderr)
+        if self._reuses:
+            self._files.undo_part(changes, is_attempts)
+        else:
+            self._files.undo(changes)
 
     def finish(
         self, take_outputs: Callable[[dict[str, os.stat_result]], None], *, has_failed: bool, was_killed: bool
@@ -183,19 +205,29 @@ class ItemSpace:
             take_outputs({})
             return
         outputs = {}
-        for path, status in changes.written.items():
-            if is_within(path, self._outputs) or self._is_other_result(path, status):
-                is_in_code = is_within(path, [self._code])
-                name = path.removeprefix(f"{self._code}/") if is_in_code else ".." + path.removeprefix(self._local)
-                outputs[name] = status
+        for path, status in self._results(changes, with_others=not self._reuses).items():
+            is_in_code = is_within(path, [self._code])
+            name = path.removeprefix(f"{self._code}/") if is_in_code else ".." + path.removeprefix(self._local)
+            outputs[name] = status
         if outputs:
             self._enter_working_directory()
         take_outputs(outputs)
         self._reset(changes)
 
+    def _results(self, changes: Changes, *, with_others: bool) -> dict[str, os.stat_result]:
+        """What is written in the declared outputs, and `with_others` the files elsewhere."""
+        return {
+            path: status
+            for path, status in changes.written.items()
+            if is_within(path, self._outputs) or (with_others and self._is_other_result(path, status))
+        }
+
+    def _files_for_node(self, results: dict[str, os.stat_result]) -> list[str]:
+        return [self.for_node(path) for path, status in results.items() if not stat.S_ISDIR(status.st_mode)]
+
     def _is_other_result(self, path: str, status: os.stat_result) -> bool:
-        """Whether a written file outside the declared outputs goes with the item's outcome."""
-        if self._reuses or stat.S_ISDIR(status.st_mode) or is_within(path, [self._checkpoint]):
+        """Whether a written file outside the declared outputs is one to keep."""
+        if stat.S_ISDIR(status.st_mode) or is_within(path, [self._checkpoint]):
             return False
         if not is_within(path, [self._local]):
             return False
@@ -265,8 +297,11 @@ class ItemSpace:
         if not (is_required or may_have_generation):
             return
         ending = item_rules.checkpoint_ending(has_failed=has_failed, was_killed=was_killed)
+        details: dict[str, object] = {"ending": ending, "is_optional": not is_required}
+        if has_failed and is_changed:  # `orch job retry` continues with these files
+            details["files"] = self._files_for_node(self._results(changes, with_others=not self._reuses))
         try:
-            self._ask_about_checkpoint("store_checkpoint", ending=ending, is_optional=not is_required)
+            self._ask_about_checkpoint("store_checkpoint", **details)
         except Rejected as rejection:
             self._warn_of_checkpoint(rejection)
 
@@ -287,6 +322,8 @@ class ItemSpace:
         declared = [self._checkpoint, *self._outputs]
         if self._reuses:
             self._files.undo_part(changes, lambda path: is_within(path, declared))
+            changed = (*changes.written, *changes.lost)
+            self._of_earlier_items = {path for path in changed if not is_within(path, [*declared, *self._memory])}
         else:
             self._files.undo(changes)
         self._enter_working_directory()

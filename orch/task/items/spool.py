@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 import shutil
 import stat
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 
 from ..left_out import HOME_PLACE, PARENT_PLACE, free_name
 
@@ -23,7 +23,8 @@ def size_of(written: Mapping[str, os.stat_result]) -> int:
 class _Places:
     """The names of one item's files in its outputs. Paths start at the working directory."""
 
-    def __init__(self, paths: Iterable[str]) -> None:
+    def __init__(self, paths: Sequence[str]) -> None:
+        self._above = {path.split("/")[1] for path in paths if path.startswith("../")}
         taken = {path.partition("/")[0] for path in paths}
         self._home = free_name(HOME_PLACE, taken)
         self._parent = free_name(PARENT_PLACE, taken)
@@ -39,8 +40,9 @@ class _Places:
         """A link into or out of the home or the parent leads to the same file under the new names."""
         target = os.readlink(link)
         linked = os.path.relpath(os.path.join(os.path.dirname(link), target))
-        is_outside_local = linked == ".." or f"{linked}/".startswith("../../")
-        if is_outside_local or (self.name(link), self.name(linked)) == (link, linked):
+        top, _, rest = linked.partition("/")
+        is_stored = top != ".." or rest.partition("/")[0] in self._above
+        if not is_stored or (self.name(link), self.name(linked)) == (link, linked):
             return target
         return os.path.relpath(self.name(linked), os.path.dirname(self.name(link)) or ".")
 

@@ -314,12 +314,12 @@ def test_an_edit_beyond_the_limit_does_not_cost_the_outputs(runs):
     assert (task.exit(), runs.saves(), undeclared_files(runs)) == (ExitResult(), [{"out": "1"}], ({}, (), EDITED))
 
 
-def test_the_next_attempt_starts_from_the_upload_and_still_stores_the_earlier_edits(runs):
+def test_an_attempt_that_continues_finds_and_still_stores_the_files_that_no_output_names(runs):
     task = runs.start(CHECKPOINT | OUTPUT, {"main.py": "uploaded"})
     task.write({"main.py": "edited", "plot": "new", "c/model": "1"})
     task.exit()
     (task,) = runs.replace(task)
-    assert task.files() == {"main.py": "uploaded", "c/model": "1"}
+    assert task.files() == {"main.py": "edited", "plot": "new", "c/model": "1"}
     task.exit()
     assert undeclared_files(runs)[0] == {"main.py": "edited", "plot": "new"}
 
@@ -435,6 +435,18 @@ def test_a_lost_edit_of_an_earlier_attempt_does_not_cost_the_last_generation(run
     task.write({"c/model": "1"})
     task.exit()
     assert (runs.saves()[-1], runs.manifest(runs.committed[-1]).edited) == ({"c/model": "1"}, ())
+
+
+def test_a_lost_file_that_no_output_names_does_not_cost_the_checkpoint(runs):
+    task = runs.start(CHECKPOINT | OUTPUT, {"main.py": "uploaded"})
+    task.write({"main.py": "x" * 5000, "c/model": "1"})
+    task.exit()
+    (edit,) = runs.manifest(runs.committed[-1]).edited
+    for path in runs.world.copies(1):
+        if edit.chunks.hex()[-16:] in path.name:
+            path.unlink()
+    (task,) = runs.replace(task)
+    assert task.files() == {"main.py": "uploaded", "c/model": "1"}
 
 
 def test_a_later_rank_does_not_store_the_upload_that_an_earlier_sdk_has_unpacked(runs):

@@ -116,9 +116,33 @@ def test_a_failed_item_that_has_deleted_its_uploaded_checkpoint_stores_that_stat
 def test_a_retry_goes_on_if_the_node_rejects_its_checkpoint(node, local, capsys):
     node.rejected = ["retry_checkpoint"]
     space = ItemSpace(str(local))
-    space.begin(0, 7, has_checkpoint=True)
+    space.begin(0, 7, has_checkpoint=False)
+    write(local, {"items/checkpoint/step": ""})
     space.prepare_retry(was_killed=False)
     assert "the checkpoint of item 7 is not stored: over the quota" in capsys.readouterr().err
+
+
+@cases("has_checkpoint", at_first=False, after_a_generation_without_a_save=True)
+def test_a_retry_starts_over_even_if_the_node_rejects_the_failed_attempts_files(node, local, capsys, has_checkpoint):
+    node.rejected = ["store_attempt"]
+    space = ItemSpace(str(local))
+    space.begin(0, 7, has_checkpoint=has_checkpoint)
+    write(local, {"code/deep/rows": "", "code/.cache/x": ""})
+    space.prepare_retry(was_killed=False)
+    assert node.requests[-1]["files"] == ["local/code/deep/rows"] and not list((local / "code").iterdir())
+    assert "a failed attempt of item 7 are not stored: over the quota" in capsys.readouterr().err
+
+
+@cases("moves, left", writes_a_file=(False, ["earlier"]), moves_an_earlier_items_file=(True, ["own"]))
+def test_with_reuse_a_retry_finds_what_earlier_items_left_if_its_failed_attempt(node, local, moves, left):
+    space = ItemSpace(str(local), reuse=True)
+    run_item(space, local, {"code/earlier": "result"})
+    space.begin(1, 1, has_checkpoint=False)
+    write(local, {"code/own": ""})
+    if moves:
+        (local / "code/earlier").replace(local / "code/own")
+    space.prepare_retry(was_killed=False)
+    assert {path.name: path.read_text() for path in (local / "code").iterdir()} == dict.fromkeys(left, "result")
 
 
 @pytest.mark.parametrize(("state", "interrupted"), [(b"R", [3]), (b"K", [3]), (b"-", [])])

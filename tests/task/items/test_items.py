@@ -1,10 +1,13 @@
 """The rules of an array's worker, its items' processes and their directories, each with a real worker."""
 
+import os
 import signal
+from pathlib import Path
 
 import pytest
 
 from orch.task.items import item_plan, item_rules
+from orch.task.items.spool import Spool
 from tests.support.cases import cases
 from tests.support.projects import write
 from tests.support.wait import wait_until
@@ -117,7 +120,7 @@ LOOK_AND_WRITE = "".join(f'[ -e "{path}" ] && printf "{name} "; touch "{path}"; 
     [
         pytest.param({"ranges": TWO}, "cache alloc", id="the next item"),
         pytest.param({"ranges": TWO, "plan": {"reuse": True}}, "code home tmp cache alloc", id="with reuse"),
-        pytest.param({"retries": 1}, "code checkpoint home tmp cache alloc", id="a retry"),
+        pytest.param({"retries": 1}, "code out checkpoint home tmp cache alloc", id="a retry with a save"),
     ],
 )
 def test_what_a_later_attempt_finds(bench, settings, found):
@@ -206,9 +209,19 @@ def test_the_last_line_of_an_error_starts_with_the_reason(reason, stderr, error)
     assert item_rules.error_text(reason, stderr) == error
 
 
+def test_only_a_link_to_a_stored_place_gets_another_target(local):
+    write(local, {"results/model": ""})
+    for name, target in {"model": "../results/model", "absent": "../tmp", "system": "/usr"}.items():
+        Path(name).symlink_to(target)
+    spool = Spool(f"{local}/.orch/outputs", str)
+    spool.add(0, {name: os.lstat(name) for name in ("model", "absent", "system", "../results/model")})
+    links = {path.name: str(path.readlink()) for path in (local / ".orch/outputs/0").iterdir() if path.is_symlink()}
+    assert links == {"model": "parent/results/model", "absent": "../tmp", "system": "/usr"}
+
+
 def test_a_retry_keeps_a_checkpoint_that_lies_below_an_output(bench):
     bench.start_array("ls out out/ckpt; touch out/a out/ckpt/step; exit 1", retries=1, checkpoint="out/ckpt").finish()
-    assert bench.log().split() == ["out:", "ckpt", "out/ckpt:"] * 2 + ["step"]
+    assert bench.log().split() == ["out:", "ckpt", "out/ckpt:", "out:", "a", "ckpt", "out/ckpt:", "step"]
 
 
 def test_an_item_has_its_line_and_its_checkpoint_goes_by_its_index(bench):

@@ -21,12 +21,12 @@ from orch.core.run_data import input_links, tree
 from orch.core.run_data import lineage as lineages
 from orch.core.run_data import manifest as manifests
 from orch.core.run_data.chunks import digest_of
-from orch.core.run_data.items import Item, item_generation, moved, stamps_of, unchanged_paths
+from orch.core.run_data.items import Item, attempt_files, item_generation, moved, stamps_of, unchanged_paths
 from orch.core.run_data.lineage import Lineage, Moment
 from orch.core.run_data.manifest import Entry, Kind, Manifest
 from orch.model.errors import BadRequest, DataLost
 from orch.model.run_data.generations import by_preference, id_of, notes_on_choice, parts_of, torn_first_save
-from orch.model.run_data.stored import Part
+from orch.model.run_data.stored import Generation, Part
 from orch.model.runs.calls import ITEM_WORK, VALUES_PREFIX, item_slot
 from orch.model.runs.item_records import CHECKPOINTS
 from orch.model.runs.kinds import array_outputs
@@ -36,7 +36,6 @@ from orch.node.run_data.host.writer import Writer
 from orch.node.run_data.tasks.baseline import load_baseline
 from orch.node.run_data.tasks.declared import (
     item_published_paths,
-    keeps_all,
     local_directories,
     scratch_paths,
     supplied_paths,
@@ -45,7 +44,7 @@ from orch.node.run_data.tasks.item_mark import Mark
 from orch.node.run_data.tasks.publishing import LinkedInputs
 from orch.node.run_data.tasks.restore import ownership_of
 from orch.node.run_data.tasks.snapshot import Snapshot
-from orch.node.run_data.tasks.undeclared import CODE, Undeclared, find_undeclared
+from orch.node.run_data.tasks.undeclared import CODE, LOCAL, Undeclared, find_undeclared
 from orch.node.state.context import TaskContext
 
 
@@ -74,6 +73,14 @@ def list_spool(context: TaskContext, directory: bytes) -> tuple[tree.Listing, Un
         and not tree.is_within(path.removeprefix(directory + b"/").partition(b"/")[2], roots)
     }
     return {path: status for path, status in listing.items() if path not in others}, Undeclared(created=others)
+
+
+def other_files(context: TaskContext, mark: Mark) -> Undeclared:
+    """What the running item has written outside its checkpoint and outputs. Raises: OSError."""
+    if not mark.takes_all:
+        return Undeclared()
+    declared = (*mark.paths, *supplied_paths(context.task))
+    return find_undeclared(context.directory, declared, load_baseline(context), scratch_paths(context))
 
 
 @final
@@ -107,7 +114,7 @@ class ItemData:
     def restore_checkpoint(self, item: Item, tell: Callable[[str], None]) -> Lineage:
         """Fill the checkpoint directory from the item's best generation. `tell` shows the user a note on the choice.
 
-        If the item's only save was cut off, the item starts over from the uploaded files.
+        With a save, the item also gets its other files back. If its only save was cut off, the item starts over.
         """
         slot = item_slot(item.position)
         stored = self._remote.describe().generations
@@ -121,14 +128,26 @@ class ItemData:
         if not candidates:
             return Lineage()
         chosen = candidates[0]
-        manifest = tree.relinked(read_generation(self._remote, chosen), local_directories(self._context)[0])
+        manifest = self._read(chosen)
         entries = moved(manifest.entries, CHECKPOINTS % item.number, item.checkpoint)
         if entries:
             self._replace_tree(item.checkpoint, entries)
+        if manifest.declares or any(entry.kind is not Kind.DIRECTORY for entry in entries):
+            self._restore_files(item, generations[: generations.index(chosen) + 1])
         for note in notes_on_choice(generations, chosen):
             tell(f"Item {item.number}: {note}")
         files = replace(manifest, entries=tuple(entries), checkpoint=item.checkpoint)
         return lineages.restored(chosen, files, is_own=True)
+
+    def _read(self, generation: Generation) -> Manifest:
+        return tree.relinked(read_generation(self._remote, generation), local_directories(self._context)[0])
+
+    def _restore_files(self, item: Item, newest_first: Sequence[Generation]) -> None:
+        """Write the files of the last attempt's end. They may be ahead of the checkpoint, as after any crash."""
+        for generation in newest_first:
+            if files := attempt_files(self._read(generation), item):
+                self._write(self._remote, files)
+                return
 
     def _restore_uploaded_checkpoint(self, item: Item) -> None:
         upload, _ = self.upload()
@@ -153,7 +172,8 @@ class ItemData:
         directories = {entry.path: entry for entry in entries if entry.kind is Kind.DIRECTORY}
         with Cursor(self._context.directory) as cursor:
             writer = Writer(self._context.files, cursor, lambda _: None)
-            writer.make_directories(directories, ownership.owner)
+            parents = tree.ancestors(entry.path for entry in entries) - {LOCAL}
+            writer.make_directories(parents.union(directories), ownership.owner)
             files = [entry for entry in entries if entry.path not in directories]
             writer.write(source, files, ownership, lambda _: False)
             for path in sorted(directories, reverse=True):
@@ -179,32 +199,32 @@ class ItemData:
         self._remote.commit(record, alloc_id=self._context.alloc.alloc.id)
         return name
 
-    def store_checkpoint(self, item: Item, lineage: Lineage) -> Lineage:
-        """Store the checkpoint as the item's next generation. Returns the lineage after that commit."""
-        return self._commit_generation(item, self._list([item.checkpoint]), {}, lineage)
+    def store_checkpoint(self, item: Item, lineage: Lineage, files: Iterable[bytes] = ()) -> Lineage:
+        """Store the checkpoint and a failed attempt's `files` as the next generation. Returns the new lineage."""
+        return self._commit_generation(item, self._list([item.checkpoint]), self._list(files), lineage)
 
-    def store_interrupted(self, item: Item, mark: Mark, lineage: Lineage) -> None:
-        """Store the checkpoint and the outputs of an item whose worker has exited, if the item has written any."""
+    def store_interrupted(self, item: Item, mark: Mark, lineage: Lineage, others: Undeclared) -> None:
+        """Store the checkpoint, the outputs and the `other_files` of an item whose worker has exited, if it has any."""
         saved = self._list([item.checkpoint])
         written = self._list(mark.outputs)
         if written:
             upload, _ = self.upload()
             for path in unchanged_paths(written, stamps_of(upload.below(mark.outputs))):
                 del written[path]
-        context = self._context
-        if mark.takes_all and keeps_all(context):
-            declared = (*mark.paths, *supplied_paths(context.task))
-            written |= find_undeclared(context.directory, declared, load_baseline(context), scratch_paths(context)).kept
-        if any(status.kind is not Kind.DIRECTORY for status in (saved | written).values()):
-            self._commit_generation(item, saved, written, lineage)
+        written |= others.kept
+        if others.left or any(status.kind is not Kind.DIRECTORY for status in (saved | written).values()):
+            self._commit_generation(item, saved, written, lineage, (*others.left, *others.unstored))
 
-    def _commit_generation(self, item: Item, saved: tree.Listing, written: tree.Listing, lineage: Lineage) -> Lineage:
-        """Store the checkpoint's files `saved` and the outputs `written`, after the item has exited."""
+    def _commit_generation(
+        self, item: Item, saved: tree.Listing, written: tree.Listing, lineage: Lineage, left: tuple[bytes, ...] = ()
+    ) -> Lineage:
+        """Store the checkpoint's files `saved` and the outputs `written`, after an attempt. `left` are only named."""
         microseconds = time.time_ns() // 1000  # orders the item's generations without a stored counter
         part = replace(item_part(self._context, item), number=microseconds, is_final=True)
         with Sender(self._remote) as sender:
             files = self._manifest(self._pack(sender, {**saved, **written}))
             files = replace(files, checkpoint=item.checkpoint, declares=lineage.declares, awaited=lineage.awaited)
+            files = replace(files, left=left, left_count=len(left))
             digest = lineages.tree_digest(files)
             part = lineages.described(part, lineage, lineage.exit or Moment(origin="exit"), digest)
             record = sender.finish(item_generation(files, item, written), "generation", part.name, part)

@@ -18,7 +18,16 @@ from orch.common.run_data.transfer import Source, read_manifest, read_ranks
 from orch.core.lifecycle import events
 from orch.core.run_data import lineage as lineages
 from orch.core.run_data import restore_plan, tree
-from orch.core.run_data.manifest import MAX_MANIFEST_BYTES, PACKED_BYTES, Entry, Kind, Manifest, contested, merge
+from orch.core.run_data.manifest import (
+    MAX_MANIFEST_BYTES,
+    PACKED_BYTES,
+    Entry,
+    Kind,
+    Manifest,
+    chunks_of,
+    contested,
+    merge,
+)
 from orch.core.run_data.own_files import own_part
 from orch.core.run_data.protocol import JobData
 from orch.model.errors import BadRequest, DataLost, NotFound
@@ -26,7 +35,7 @@ from orch.model.jobs.job import BATCH
 from orch.model.jobs.mapped_user import mapped_user
 from orch.model.run_data.generations import is_good, notes_on_choice, repeated_id
 from orch.model.run_data.names import release_of
-from orch.model.run_data.stored import Generation
+from orch.model.run_data.stored import Generation, split_digests
 from orch.model.runs.kinds import has_upload
 from orch.model.util.sizes import MIB
 from orch.node.run_data.host.cache import CachedSource
@@ -261,7 +270,7 @@ class Restore:
             save_lineage(context, replace(lineage, restarts=earlier.restarts, exit=earlier.exit, is_exit_stored=True))
         if self._earlier is None:
             baseline = replace(self._baseline(upload, restored), edited=stored.edited)
-            if keeps_all(context) and ranks and not is_resume:
+            if keeps_written_files(context) and ranks and not is_resume:
                 baseline = replace(baseline, edited=self._write_edits(ranks, generation), has_edits_on_disk=True)
             save_baseline(context, baseline)
         else:
@@ -278,16 +287,26 @@ class Restore:
         return True
 
     def _write_edits(self, ranks: Sequence[Manifest], generation: Generation) -> tuple[Entry, ...]:
-        """Restore the outputs of a run that declares none. A rank gets only its own, so no stale copy can conflict."""
+        """Restore a run's undeclared files. A rank gets only its own, so no stale copy can conflict."""
         part = part_of(self._context)
         if len(ranks) == part.ranks:
             own, generation = ranks[part.rank], (generation[part.rank],)
         else:
             own = Manifest() if part.rank else merge(ranks)
         edits = tree.relinked(replace(own, entries=own.edited), local_directories(self._context)[0]).entries
+        if edits and not keeps_all(self._context):
+            edits = self._without_lost(edits)
         if by_path := {entry.path: entry for entry in edits}:
             self._write_entries(by_path, by_path, generation)
         return edits
+
+    def _without_lost(self, edits: tuple[Entry, ...]) -> tuple[Entry, ...]:
+        """Files that are no outputs must not cost the checkpoint."""
+        missing = self._transfer.remote.look_for(chunks_of(edits))
+        lost = {entry.path for entry in edits if not missing.isdisjoint(split_digests(entry.chunks))}
+        if lost:
+            self._tell(f"The store has lost {tree.listed(sorted(lost))} of the previous attempt")
+        return tuple(entry for entry in edits if entry.path not in lost)
 
     def _share_of(
         self, merged: Manifest, ranks: Sequence[Manifest], generation: Generation

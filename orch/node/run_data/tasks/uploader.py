@@ -19,7 +19,7 @@ from orch.formats.node import old_baseline
 from orch.model.run_data.generations import id_of
 from orch.model.run_data.stored import DataRecord, Part, split_digests
 from orch.model.runs.kinds import has_upload
-from orch.node.run_data.tasks.declared import keeps_all, local_directories
+from orch.node.run_data.tasks.declared import keeps_written_files, local_directories
 from orch.node.run_data.tasks.snapshot import Snapshot
 from orch.node.run_data.tasks.transfers import Transfer
 from orch.node.run_data.tasks.undeclared import Undeclared
@@ -114,7 +114,7 @@ class Uploader:
                 transfer.remote.commit(self._increments.folded(record), *repeated, alloc_id=alloc.alloc.id)
         if part.is_final:
             self.final_manifest = manifest
-            if keeps_all(self._context):  # a restart from the checkpoint finds these files
+            if keeps_written_files(self._context):  # a restart from the checkpoint finds these files
                 self._earlier_edits = manifest.edited
                 self._has_edits_on_disk = True
         return part, lineages.after_commit(lineage, part, id_of(part), digest)

@@ -37,6 +37,13 @@ def check_size(manifest_bytes: int) -> None:
         raise BadRequest("the run has too many files for a server to list: use `orch job outputs`")
 
 
+def read_manifests(server: Server, generation: Generation) -> list[Manifest]:
+    """Those of each rank. This blocks. Raises: OrchError."""
+    check_size(sum(record.content.size for record in generation))
+    source = server.run_data.contents.blocking(generation[0].space)
+    return [manifests.decode(b"".join(stream_content(source, record.content))) for record in generation]
+
+
 def read_job_files(
     server: Server,
     generations: Sequence[Generation],
@@ -51,8 +58,7 @@ def read_job_files(
     def read_ranks(generation: Generation) -> list[Manifest]:
         sizes.extend(record.content.size for record in generation)
         check_size(sum(sizes))
-        source = server.run_data.contents.blocking(generation[0].space)
-        ranks = [manifests.decode(b"".join(stream_content(source, record.content))) for record in generation]
+        ranks = read_manifests(server, generation)
         return ranks if sees_upload else list(map(without_edits, ranks))
 
     if chosen is not None:

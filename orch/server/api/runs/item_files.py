@@ -13,21 +13,22 @@ from typing import Final, final
 from orch.common.protocols import to_server
 from orch.common.protocols.messages import CallRequest
 from orch.core.run_data import manifest as manifests
-from orch.core.run_data.item_manifests import changes_by_item, outputs_by_item
+from orch.core.run_data.current_files import first_part
+from orch.core.run_data.item_manifests import changes_by_item, interrupted_files, outputs_by_item
 from orch.core.run_data.manifest import Entry, Role
 from orch.core.state.run_data import stored
 from orch.formats.run_data import served_listings
 from orch.model.errors import BadRequest
 from orch.model.jobs.job import DEAD, Job
-from orch.model.run_data.stored import Owner
+from orch.model.run_data.stored import Generation, Owner
 from orch.model.runs.arrays import holds_items
-from orch.model.runs.calls import Outcome
+from orch.model.runs.calls import ITEM_WORK, Outcome, item_slot
 from orch.model.runs.item_records import damaged, decode_head, files_of
 from orch.model.runs.kinds import array_outputs, is_array, round_of
 from orch.model.runs.summary import Outputs
 from orch.server.api.http.callers import on_thread, rest
 from orch.server.api.runs.failures import READ_SECONDS
-from orch.server.api.runs.files import MAX_LISTED, check_size
+from orch.server.api.runs.files import MAX_LISTED, check_size, read_manifests
 from orch.server.api.runs.recent import Recent
 from orch.server.api.runs.served_trees import ServedTree, TreeFile, files_among
 from orch.server.server import Server
@@ -149,15 +150,29 @@ async def item_outputs(server: Server, job: Job) -> Outputs | None:
     )
 
 
-async def tree_of_items(server: Server, job: Job, item: int | None, role: Role = Role.OUTPUTS) -> ServedTree:
-    """The files of one finished item, or of all. Raises: OrchError."""
+async def tree_of_items(
+    server: Server, job: Job, generations: Sequence[Generation], item: int | None, role: Role
+) -> ServedTree:
+    """The files of one item, or of all. An item without an outcome has those of its last attempt. Raises: OrchError."""
     reader = _Reader(MAX_TREE_FILES, item, role)
     await _read(server, job, reader, math.inf)
+    reader.add(await on_thread(lambda: _interrupted(server, job, generations, reader)))
     if reader.file_count > MAX_TREE_FILES:
         raise BadRequest("the items have too many files for one list: add item=INDEX, or use `orch job outputs`")
     files = await on_thread(lambda: _in_order(reader.files))
     space = stored.space_of(server.state(), job.namespace)
     return ServedTree(space, files, read_span=partial(served_listings.blocks, server, job))
+
+
+def _interrupted(server: Server, job: Job, generations: Sequence[Generation], reader: _Reader) -> list[TreeFile]:
+    """This blocks. Raises: OrchError."""
+    finished = set(map(item_slot, reader.calls))
+    parts = ((generation, first_part(generation)) for generation in reversed(generations))
+    unfinished = (generation for generation, part in parts if part.work == ITEM_WORK and part.slot not in finished)
+    attempts = (read_manifests(server, generation)[0] for generation in unfinished)
+    by_item = interrupted_files(attempts, array_outputs(job), reader.role)
+    indexes = (index for index in by_item if reader.only_item in (None, index))
+    return [file for index in indexes for file in files_among(by_item[index], index)]
 
 
 def _in_order(files: Sequence[TreeFile]) -> list[TreeFile]:

@@ -38,8 +38,10 @@ async def job_tree(
     if role is not Role.CHECKPOINT and not generation:
         job = (await find_job(server, key)).job
         # With `reuse`, only declared outputs are files of items. The generations of the workers have the others.
-        if has_item_files(job) and (of_items := await item_files.tree_of_items(server, job, item, role)).files:
-            return of_items
+        if has_item_files(job):
+            of_items = await item_files.tree_of_items(server, job, data.generations, item, role)
+            if of_items.files:
+                return of_items
     if role is Role.ITEM or item is not None:
         return ServedTree(space, ())
     chosen = find_generation([*data.generations, data.resume], generation, key[1]) if generation else None

@@ -9,12 +9,25 @@ from orch.node.run_data.host.scanner import walk
 from orch.node.run_data.tasks.undeclared import find_undeclared, watched_uploads
 
 OUT, CHECKPOINT = b"local/code/out", b"local/code/ckpt"
-SCRATCH = "local/code/tmp"
+SCRATCH = ["local/code/tmp", "local/tmp"]
+OWN_FILES = {
+    b"local/plan.json": b"plan",
+    b"local/lib/orch_task.zip": b"modules",
+    b"local/.orch/repository/HEAD": b"git",
+}
 
 
 def task_path(name):
     """The path in the task directory of a file that users know by this name."""
-    return f"local/{name}".encode() if name.startswith("home/") else f"local/code/{name}".encode()
+    if name.startswith(("home/", "parent/")):
+        return f"local/{name.removeprefix('parent/')}".encode()
+    return f"local/code/{name}".encode()
+
+
+def user_name(path):
+    """The reverse of `task_path`."""
+    name = path.decode().removeprefix("local/")
+    return name.removeprefix("code/") if name.startswith(("code/", "home/")) else f"parent/{name}"
 
 
 def file_entry(path, content, contents):
@@ -51,6 +64,8 @@ class Disk:
     def write(self, files):
         for name, content in files.items():
             self._put(task_path(name), content)
+        for path in (b"local/.orch/packages/own/bin/pip", b"local/.orch/repository/HEAD", b"local/.orch-starts"):
+            self._put(path, b"written by orch")
 
     def undeclared(self, scratch):
         return find_undeclared(self._root, self._paths.roots, self._baseline, scratch)
@@ -72,4 +87,5 @@ class Disk:
 
 
 def upload_of(files, contents):
-    return Manifest(entries=tuple(file_entry(task_path(name), data, contents) for name, data in files.items()))
+    by_path = OWN_FILES | {task_path(name): data for name, data in files.items()}
+    return Manifest(entries=tuple(file_entry(path, data, contents) for path, data in by_path.items()))

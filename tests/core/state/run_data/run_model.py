@@ -83,7 +83,7 @@ class Run:
         return PARTS if not self.is_collected or now < self.until else self.kept
 
     def results_among(self, written):
-        left_out = below(written, "__pycache__/", "home/.", *["tmp/"] * self.has_scratch)
+        left_out = below(written, "__pycache__/", "home/.", *["tmp/", "parent/tmp/"] * self.has_scratch)
         return {name: content for name, content in written.items() if name not in left_out}
 
     def end_attempt(self, written, *, has_failed):

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from orch.core.run_data import manifest as manifests
 from orch.core.run_data import restore_plan, tree
 from orch.core.run_data.data_trees import subtree
-from orch.core.run_data.manifest import Manifest, local_path
+from orch.core.run_data.manifest import Manifest
 from orch.core.state.run_data import stored
 from orch.model.allocs.alloc import GangAttempt, TaskState
 from orch.model.command import AllocClientUpdate, ApplyPlanResults, JobDeregister
@@ -18,7 +18,7 @@ from orch.model.run_data.generations import by_preference, id_of, resume_records
 from orch.model.run_data.named_data import candidate_name
 from orch.model.run_data.stored import FINAL_NUMBER, RESUME_AFTER, Content, DataRecord, Part
 from orch.model.runs.calls import VALUES_PREFIX, Outcome
-from tests.core.state.run_data.pure_node import CHECKPOINT, OUT, SCRATCH, Disk, file_entry, upload_of
+from tests.core.state.run_data.pure_node import CHECKPOINT, OUT, SCRATCH, Disk, file_entry, upload_of, user_name
 from tests.core.state.run_data.run_model import DELETED, KINDS, Run, Version, below
 from tests.support import run_blocks
 from tests.support.state_commands import make_alloc
@@ -53,7 +53,7 @@ class RunSteps:
             "array": run_blocks.array(ITEMS, Outputs=outputs),
             "gang": {**run_blocks.script(), "Gang": True},
         }.get(run.kind, run_blocks.script())
-        block["Run"]["Scratch"] = [SCRATCH] * run.has_scratch
+        block["Run"]["Scratch"] = SCRATCH * run.has_scratch
         files = {"Checkpoint": CHECKPOINT.decode(), "Outputs": [OUT.decode()] * run.declares_outputs}
         self.log.submit(
             job_id,
@@ -181,6 +181,8 @@ class RunSteps:
         content = b"step %d " % self.count * 20
         names = (f"out/part-{self.count}-{rank}" if run.names_out else f"out/part-{rank}", f"home/table-{rank}")
         written = dict.fromkeys((*names, f"tmp/cache-{rank}", "home/.history", "__pycache__/train.pyc"), content)
+        above = ("results/model", "lib/module", "packages/wheel", "tmp/cache")
+        written |= {f"parent/{name}-{rank}": content for name in above}
         written |= {f"ckpt/step-{rank}": b"weights " * 100 + content} if run.saves else {}
         return written | ({"train.py": content} if run.has_upload and not rank else {})
 
@@ -213,7 +215,7 @@ class RunSteps:
             disk.write(files := self.written_by(run, rank))
             written |= files
             manifest = await self.store_files(run, alloc, disk, replace(part, rank=rank))
-            not_stored.update(local_path(path).decode() for path in manifest.not_stored.paths)
+            not_stored.update(user_name(path) for path in manifest.not_stored.paths)
         run.end_attempt(written, has_failed=has_failed)
         run.not_stored = not_stored
         if has_failed and not self.limit:
@@ -226,7 +228,7 @@ class RunSteps:
 
     async def store_files(self, run, alloc, disk, part):
         """With `-output`, the other files make way at a limit. All else waits for room."""
-        undeclared = disk.undeclared([SCRATCH] * run.has_scratch)
+        undeclared = disk.undeclared(SCRATCH * run.has_scratch)
         while True:
             manifest = disk.generation(undeclared, declares_outputs=run.declares_outputs)
             arguments = alloc.job_id, part.name, manifest, self.contents

@@ -101,7 +101,7 @@ class Node(Memory):
 def node(tmp_path, monkeypatch):
     monkeypatch.setattr(item_data, "CachedSource", lambda remote, *_: remote)
     made = Node(tmp_path)
-    monkeypatch.setattr(items, "Transfer", lambda *_: nullcontext(SimpleNamespace(remote=made)))
+    monkeypatch.setattr(items, "Transfer", lambda *_, **__: nullcontext(SimpleNamespace(remote=made)))
     return made
 
 

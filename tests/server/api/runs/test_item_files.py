@@ -7,6 +7,7 @@ from base64 import b64encode
 import pytest
 
 from orch.core.run_data import manifest as manifests
+from orch.core.run_data.manifest import Role
 from orch.formats.run_data.item_listings import ItemFile
 from orch.model.errors import BadRequest, DataLost
 from orch.model.runs.calls import VALUES_PREFIX, Outcome, OutcomePage
@@ -39,7 +40,7 @@ async def find(server, monkeypatch):
             outcomes=(Outcome(head=f"item 7 0 3 0 {VALUES_PREFIX}data.0 {len(LISTING)} {place}".encode()),)
         )
         monkeypatch.setattr(server.call_logs, "ask", lambda *_: asyncio.sleep(0, page))
-        tree = await item_files.tree_of_items(server, job, 7)
+        tree = await item_files.tree_of_items(server, job, (), 7, Role.OUTPUTS)
         (file,) = (file for file in tree.files if file.name == "out/score")
         content = b"".join([block async for block in tree.blocks(server, file)])
         return content, await item_files.item_outputs(server, job)
