@@ -98,7 +98,7 @@ def test_failed_dependency_is_reported_everywhere(running, tmp_path):
     with pytest.raises(Timeout, match='waiting for job "second" to succeed'):
         third.result(timeout=0)
     (tmp_path / "go").touch()
-    why = 'job "first" failed: task "t" of allocation first.g[0] exited with code 3'
+    why = 'job "first" failed: exited with code 3'
     with pytest.raises(OrchError) as raised:
         third.result(TIMEOUT)
     assert why in str(raised.value)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from itertools import chain, pairwise
 from typing import Final
 
-from orch.core.lifecycle.events import MAX_RUN_DURATION, store_problem
+from orch.core.lifecycle.events import store_problem
 from orch.model.allocs.alloc import (
     COMPLETE,
     FAILED,
@@ -17,15 +17,14 @@ from orch.model.allocs.alloc import (
     TaskEvent,
     TaskState,
 )
-from orch.model.allocs.termination import Reason, Termination, reason_of, termination_of
+from orch.model.allocs.causes import describe_end, describe_event
+from orch.model.allocs.termination import Reason, reason_of, termination_of
 from orch.model.values import MINUTE
-from orch.task.exception_report import EXIT_CODE
 
 CRASH_LOOP: Final = "crash loop"
 UNHEALTHY: Final = "unhealthy"
 FAILING_CHECK: Final = "failing check"
 FAILING_STORE: Final = "failing store"
-TIME_LIMIT: Final = "reached its time limit"
 BROKEN: Final = (CRASH_LOOP, FAILING_CHECK, FAILING_STORE, FAILED, LOST, UNHEALTHY)
 RECENT: Final = 10 * MINUTE
 """A running task counts as a crash loop for this long after its last crash."""
@@ -73,53 +72,10 @@ def crash_loop(alloc: Allocation, now: int) -> str:
     """Describe a task that its restart policy has restarted repeatedly and recently; empty if there is none."""
     for name, task in alloc.task_states.items():
         if len(crashes := _crashes(task)) > 1 and crashes[-1].time > now - RECENT:
-            return f"crash loop: task {name} restarted {task.restarts} times; {_in_words(alloc, name, crashes[-1])}"
+            return (
+                f"crash loop: task {name} restarted {task.restarts} times; {describe_event(alloc, name, crashes[-1])}"
+            )
     return ""
-
-
-def _in_words(alloc: Allocation, task: str, event: TaskEvent, *, with_exception: bool = False) -> str:
-    """An event of the task, in the user's words. Nomad's text of an exit has only numbers."""
-    if event.type == MAX_RUN_DURATION:
-        return TIME_LIMIT
-    if event.type != "Terminated":
-        return event.display_message
-    if event.details.get("oom_killed") == "true":
-        return f"ran out of memory{_memory_limit(alloc, task)}"
-    state = alloc.task_states[task]
-    if with_exception and state.exception and event.exit_code == EXIT_CODE and event == _last_exit(state):
-        return state.exception
-    if event.signal:
-        return f"was killed by signal {event.signal}"
-    if event.message:
-        return f"exited with code {event.exit_code}: {event.message}" if event.exit_code else event.message
-    return f"exited with code {event.exit_code}"
-
-
-def _last_exit(task: TaskState) -> TaskEvent | None:
-    """The first exit after the last start. That exit gives the reason, whatever a stop reports later."""
-    found = None
-    for event in reversed(task.events):
-        if event.type == "Terminated":
-            found = event
-        elif found is not None and event.type in ("Started", "Restarting"):
-            break
-    return found
-
-
-def _memory_limit(alloc: Allocation, task: str) -> str:
-    given = alloc.allocated_resources.tasks.get(task) if alloc.allocated_resources else None
-    if given is None or given.memory.memory_max_mb < 0:  # the task may use all that its node has
-        return ""
-    return f" at its limit of {max(given.memory.memory_mb, given.memory.memory_max_mb):,} MiB"
-
-
-def describe_end(alloc: Allocation, how: Termination, *, with_exception: bool = False) -> str:
-    """Why the allocation has terminated, in the user's words. An exception is only for a reader of the logs."""
-    if how.reason is Reason.TIME_LIMIT:
-        return TIME_LIMIT
-    is_exit = how.task in alloc.task_states and how.reason in (Reason.EXIT_CODE, Reason.SIGNAL, Reason.OOM)
-    event = _last_exit(alloc.task_states[how.task]) if is_exit else None
-    return how.message if event is None else _in_words(alloc, how.task, event, with_exception=with_exception)
 
 
 def cause(alloc: Allocation, now: int, *, with_exception: bool = False) -> tuple[str, str]:
@@ -130,7 +86,7 @@ def cause(alloc: Allocation, now: int, *, with_exception: bool = False) -> tuple
         return "", "its node is disconnected"
     for name, task in alloc.task_states.items():
         if _is_looping(task, now):
-            crash = _in_words(alloc, name, _crashes(task)[-1], with_exception=with_exception)
+            crash = describe_event(alloc, name, _crashes(task)[-1], with_exception=with_exception)
             return name, f"restarted {task.restarts} times; {crash}"
         if problem := store_problem(task):
             return name, problem
@@ -141,7 +97,7 @@ def cause(alloc: Allocation, now: int, *, with_exception: bool = False) -> tuple
     if not latest:
         return "", alloc.client_description
     name = max(latest)[1]
-    return name, _in_words(alloc, name, alloc.task_states[name].events[-1], with_exception=with_exception)
+    return name, describe_event(alloc, name, alloc.task_states[name].events[-1], with_exception=with_exception)
 
 
 def _not_started(alloc: Allocation) -> str:
@@ -190,5 +146,5 @@ def last_error(alloc: Allocation, *, with_exception: bool = False) -> str:
         has_started_since |= event.type == "Started"
         is_start_failure = "Fail" in event.type and not has_started_since
         if event.type == "Terminated" or is_start_failure or (event.fails_task and event.type != "Not Restarting"):
-            return f"task {task!r}: {_in_words(alloc, task, event, with_exception=with_exception)}"
+            return f"task {task!r}: {describe_event(alloc, task, event, with_exception=with_exception)}"
     return ""

@@ -11,8 +11,8 @@ from orch.core.job_state.holders import Holders, Holding
 from orch.core.job_state.releases import release_state
 from orch.core.job_state.tally import Tally, is_sleeping
 from orch.core.state.snapshot import Snapshot
-from orch.core.state.workloads.outcome import Outcome, shown_outcome
-from orch.model.allocs.alloc import PENDING, RUNNING, Allocation
+from orch.core.state.workloads.outcome import Outcome, cause_of_outcome, shown_outcome
+from orch.model.allocs.alloc import PENDING, RUNNING, UNKNOWN, Allocation
 from orch.model.allocs.termination import Reason
 from orch.model.jobs.job import BATCH, DEAD, SYSBATCH, Job
 from orch.model.jobs.state import OF_OUTCOME, OWN_FAILURE, State, Verdict
@@ -27,6 +27,8 @@ from orch.task.pasting import job_command
 
 _PROGRAMS_OWN: Final = (Reason.SUCCESS, Reason.EXIT_CODE, Reason.SIGNAL, Reason.OOM, Reason.TIME_LIMIT)
 """The ends whose exit codes a local run has too."""
+_ALIVE: Final = (RUNNING, PENDING, UNKNOWN, allocs.FAILING_CHECK, allocs.FAILING_STORE, allocs.UNHEALTHY)
+"""The healths of allocations whose tasks may run."""
 
 
 class Condition(NamedTuple):
@@ -79,7 +81,7 @@ def _state_without_work(view: Snapshot, found: Condition) -> State | None:
     if view.job_hold(job.namespace, job.id) is not None:
         return State.QUEUED
     if not is_sleeping(job):
-        return None
+        return None if any(group.count for group in job.task_groups) else State.SCALED_TO_ZERO
     release = release_state(view, job)
     return State.FAILED if release.verdict is Verdict.FAILED and release.serving_version is None else State.SLEEPING
 
@@ -89,28 +91,29 @@ def _state_of_work(view: Snapshot, found: Condition) -> State:
     counts = tally.counts
     if counts[allocs.CRASH_LOOP]:
         return State.CRASH_LOOP
+    is_alive = any(counts[status] for status in _ALIVE)
     if tally.broken or tally.stalled or (found.missing and counts[RUNNING]):
-        is_alive = any(counts[live] for live in (RUNNING, PENDING, allocs.FAILING_CHECK, allocs.FAILING_STORE))
         if is_alive:
             return State.DEGRADED
         # Batch work has failed only once it has ended; until then a replacement is due.
-        return State.QUEUED if job.type == BATCH else State.FAILED
+        return _state_in_queue(view, job) if job.type in (BATCH, SYSBATCH) else State.FAILED
     has_worker = has_calls(job) and (counts[RUNNING] or counts[PENDING])  # any worker does all the work
     # The scheduler counts a new job's unplaced allocations only after it has put the job into the queue.
-    is_new = job.status == PENDING and any(group.count for group in job.task_groups)
-    if (found.unplaced or is_new) and not has_worker:
-        return State.CANNOT_FIT if waiting_of(view, job).reason == INFEASIBLE else State.QUEUED
+    if (found.unplaced or job.status == PENDING) and not has_worker:
+        return _state_in_queue(view, job)
     if deployment is not None and deployment.is_active:
         return State.NEEDS_PROMOTION if _needs_promotion(deployment) else State.DEPLOYING
     if deployment is not None and deployment.status == deployments.FAILED and deployment.job_version == job.version:
         return State.DEPLOYMENT_FAILED
-    if not any(group.count for group in job.task_groups):
-        return State.SCALED_TO_ZERO
-    if counts[PENDING] and not counts[RUNNING]:
-        return State.STARTING
+    if counts[RUNNING] or counts[PENDING]:
+        return State.RUNNING if counts[RUNNING] else State.STARTING
     if job.status == DEAD:  # a service whose allocations are gone
         return State.UNKNOWN
-    return State.RUNNING
+    return _state_in_queue(view, job)  # a system job without a node, or a gang between two attempts
+
+
+def _state_in_queue(view: Snapshot, job: Job) -> State:
+    return State.CANNOT_FIT if waiting_of(view, job).reason == INFEASIBLE else State.QUEUED
 
 
 def _needs_promotion(deployment: Deployment) -> bool:
@@ -170,19 +173,16 @@ def cause_of(
     """
     job, outcome, tally = found.job, found.outcome, found.tally
     if outcome is not None:
-        if found.state is not State.FAILED:
-            return ""
-        culprit = view.alloc(outcome.failures[0].id) if outcome.failures else None
-        if culprit is None:
-            return outcome.message
-        return allocs.describe_end(culprit, outcome.failures[0].termination, with_exception=with_exception)
+        return cause_of_outcome(view, outcome, with_exception=with_exception)
     is_queued = found.state in (State.QUEUED, State.CANNOT_FIT)
     if is_queued and (reason := hold_reason(view, job) or _why_unplaced(view, job, holders)):
         return reason
     if tally.stalled:
         return describe_stall(job, tally.stalled[0])
     if tally.broken:
-        return allocs.cause(tally.broken[0], now, with_exception=with_exception)[1]
+        culprit = tally.broken[0]
+        cause = allocs.cause(culprit, now, with_exception=with_exception)[1]
+        return cause or f"allocation {culprit.name} is {allocs.health(culprit, now)}"
     release = None if job.endpoint is None else release_state(view, job, with_exception=with_exception)
     if release is not None and release.verdict is Verdict.FAILED:
         return f"the release of version {release.version} has failed: {release.replica_cause or release.cause}"
@@ -191,4 +191,4 @@ def cause_of(
     if found.missing and found.state is State.DEGRADED:
         parts = f"{found.missing} allocation(s) cannot be placed", _why_unplaced(view, job, holders)
         return ": ".join(filter(None, parts))
-    return ""
+    return job.status_description if is_queued else ""

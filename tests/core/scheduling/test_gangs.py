@@ -111,7 +111,7 @@ def test_failure_restarts_then_reschedules_then_fails_the_whole_gang() -> None:
     world.fail(world.live("gang")[0])
     world.wait(100)
     assert (world.job("gang").status, len(world.allocs("gang"))) == ("dead", 8)
-    assert 'task "t" of allocation gang.g[0] failed' in world.job("next").status_description
+    assert 'dependency "gang" failed: ' in world.job("next").status_description
     world.ask("job.evaluate", Namespace="default", JobID="gang", ForceReschedule=True)
     world.wait(2)
     assert _attempts(world) == [5, 5]
@@ -205,7 +205,7 @@ def test_time_limit_stops_the_gang_permanently() -> None:
     world.write(clients.update_allocs(world.store.snapshot(), report.node_id, (report,), now=world.now, ids=world.ids))
     world.wait(30)
     assert (world.job("gang").status, len(world.allocs("gang"))) == ("dead", 2)
-    assert "max_run_duration" in failure_of(world.store.snapshot(), world.job("gang"))
+    assert "reached its time limit" in failure_of(world.store.snapshot(), world.job("gang"))
     world.write(clients.update_allocs(world.store.snapshot(), report.node_id, (report,), now=world.now, ids=world.ids))
     assert world.job("gang").status == "dead", "a repeated report does not make the job pending again"
 

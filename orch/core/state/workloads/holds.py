@@ -7,7 +7,7 @@ from typing import Final
 
 from orch.core.state.rows.steps import Steps, in_steps
 from orch.core.state.snapshot import Snapshot
-from orch.core.state.workloads.outcome import COMPLETE, job_outcome
+from orch.core.state.workloads.outcome import COMPLETE, cause_of_outcome, job_outcome, shown_outcome
 from orch.model.allocs.gang import gang_size, is_on_node
 from orch.model.jobs.holds import JobHold, array_limit, children_limit, dependencies_of
 from orch.model.jobs.job import BATCH, DEAD, SYSBATCH, Job
@@ -99,7 +99,14 @@ def slots_of_parent(view: Snapshot, child: Job) -> int:
 def failure_of(view: Snapshot, job: Job) -> str:
     """Why a dead batch job did not succeed; empty if it did."""
     outcome = job_outcome(view, job)
-    return "" if outcome.status == COMPLETE else outcome.message or "the job has not finished"
+    if outcome.status == COMPLETE:
+        return ""
+    return view.rule(shown_cause)(view, job) or outcome.message or "the job has not finished"
+
+
+def shown_cause(view: Snapshot, job: Job) -> str:
+    """The cause that the state of a failed job has."""
+    return cause_of_outcome(view, shown_outcome(view, job))
 
 
 def was_met(view: Snapshot, earlier: Job | None, name: str) -> bool:

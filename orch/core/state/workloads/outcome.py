@@ -9,6 +9,7 @@ from typing import Final
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.workloads.workers import failure_after_items, have_all_items_succeeded
 from orch.model.allocs.alloc import Allocation
+from orch.model.allocs.causes import describe_end
 from orch.model.allocs.gang import latest_attempt
 from orch.model.allocs.termination import Reason, Termination, reason_of, termination_of
 from orch.model.jobs.job import BATCH, DEAD, SYSBATCH, SYSTEM, Job
@@ -105,6 +106,16 @@ def shown_outcome(view: Snapshot, job: Job) -> Outcome:
         if last is not None and last.status == DEAD:  # a stored version keeps its last status
             return job_outcome(view, last)
     return job_outcome(view, job)
+
+
+def cause_of_outcome(view: Snapshot, outcome: Outcome, *, with_exception: bool = False) -> str:
+    """Why a job has failed, in the user's words; empty for any other outcome."""
+    if outcome.status != FAILED:
+        return ""
+    culprit = view.alloc(outcome.failures[0].id) if outcome.failures else None
+    if culprit is None:
+        return outcome.message
+    return describe_end(culprit, outcome.failures[0].termination, with_exception=with_exception)
 
 
 def may_leave_slots_empty(job: Job) -> bool:

@@ -61,7 +61,7 @@ LEADER: Final = {
     "nomad.orch.server.healthy": "1 if the server in the label `server` is healthy",
     "nomad.orch.server.finding": "1 while the health finding in `kind` holds for the server in `server`",
     "nomad.orch.nodes": "nodes by status and node pool",
-    "nomad.orch.job.outcome": "1 for each job that has finished, with the labels `outcome` and `reason`",
+    "nomad.orch.job.outcome": "1 for each job that has finished, with the labels `state`, `outcome` and `reason`",
     "nomad.orch.job.degraded": "1 while a job has a failing check or store, a crash loop or missing allocations",
     "nomad.nomad.heartbeat.active": "nodes with a heartbeat timer",
     "nomad.nomad.broker.total_{ready,unacked,pending,waiting,cancelable}": "evaluations in the eval broker, by state",

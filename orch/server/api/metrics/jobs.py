@@ -17,6 +17,7 @@ from orch.core.broker.order import queue_reasons
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.workloads.outcome import shown_outcome
 from orch.model.jobs.job import DEAD, PENDING, Job
+from orch.model.jobs.state import OF_OUTCOME
 from orch.model.values import SECOND
 from orch.server.api.metrics.formats import Gauges, Series
 from orch.server.api.summaries.health import DEGRADED, health_of, may_be_degraded
@@ -91,7 +92,7 @@ def status_measures(state: Snapshot, now: int, shown: Shown) -> Iterator[Series 
             if (outcome := shown_outcome(state, job)).reason is None:
                 continue
             name, value = "nomad.orch.job.outcome", 1
-            details = (("outcome", outcome.status), ("reason", outcome.reason))
+            details = (("state", OF_OUTCOME[outcome.status]), ("outcome", outcome.status), ("reason", outcome.reason))
         elif job.is_template:
             continue
         else:

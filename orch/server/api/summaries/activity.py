@@ -7,10 +7,11 @@ from heapq import nlargest
 from typing import Final
 
 from orch.core.broker.order import queue_reasons
-from orch.core.job_state.allocs import crash_loop, describe_end
+from orch.core.job_state.allocs import crash_loop
 from orch.core.state.rows.steps import Steps, batches
 from orch.core.state.snapshot import Snapshot
 from orch.model.allocs.alloc import PENDING, RUNNING, Allocation
+from orch.model.allocs.causes import describe_end
 from orch.model.allocs.termination import termination_of
 from orch.model.jobs.job import DEAD, Job
 from orch.model.runs.kinds import keeps_worker

@@ -2,6 +2,7 @@
 
 import pytest
 
+from orch.core.job_state.state import job_state
 from orch.core.state.snapshots import archive
 from orch.core.state.workloads.holds import DEPENDENCY, failure_of, why_held
 from orch.core.watchers import gc
@@ -83,7 +84,8 @@ def test_failure_fails_all_dependants_and_resubmission_retries() -> None:
     world.wait(20)
     world.submit("late", After=["a"])
     world.wait(1)
-    why = 'task "t" of allocation a.g[0]'
+    why = job_state(world.store.snapshot(), world.job("a"), world.now).cause
+    assert why
     assert world.job("b").status_description.startswith(f'dependency "a" failed: {why}')
     assert world.job("late").status_description == world.job("b").status_description
     assert world.job("d").status_description.startswith(f'dependency "c" failed because job "a" failed: {why}')
