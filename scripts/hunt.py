@@ -18,7 +18,7 @@ from pathlib import Path
 
 from orch.sim.worlds import WORLDS
 from tests.core.serving.simulation import promises
-from tests.guarantees import holds
+from tests.guarantees import holds, states
 from tests.guarantees.search import Result, draw_actions, explore, wander
 from tests.support.checker.scopes import SCOPES
 
@@ -92,6 +92,7 @@ TARGETS: Mapping[str, Callable[[int, float], Round]] = {
     **{name: partial(simulate, name) for name in WORLDS},
     "serving": partial(try_seed, promises.violation_of, "python -m tests.core.serving.simulation --seed"),
     "holds": partial(try_seed, holds.violation_of, "python -m tests.guarantees.holds"),
+    "states": partial(try_seed, states.violation_of, "python -m tests.guarantees.states"),
     "runs": partial(run_oracle, "tests.sdk.launch.oracle"),
     "crashes": partial(run_oracle, "tests.node.run_data.crashes"),
 }

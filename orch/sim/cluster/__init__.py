@@ -10,7 +10,7 @@ deadlines, periodic launches, and that terminal statuses are final. After the la
 each job's history must be linearizable (`orch.sim.linearizable`).
 
 `orch.sim.gangs`, `orch.sim.quotas` and `orch.sim.starvation` add batch workloads with their own
-invariants.
+invariants. `orch.sim.job_states` compares each job's state with a plain model.
 
 `mutants.py` injects bugs to test the checkers; `orch sim -mutants` reports how soon each is found. Short searches miss
 some mutants: stale node totals, stale tokens, duplicate names, capacity that is freed early, missed heartbeats, drain

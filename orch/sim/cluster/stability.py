@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from orch.core.state.snapshot import Snapshot
 from orch.model.jobs.job import SERVICE, SYSTEM, Job
+from orch.model.scheduling.evaluation import PENDING
 from orch.server.server import Server
 from orch.sim.lone_leader import JobKey, LoneLeader, check_decisions_stay
 
@@ -14,7 +15,17 @@ def check_copy(server: Server) -> None:
     jobs = [(job.namespace, job.id) for job in leader.state.jobs() if not (job.is_periodic or job.is_parameterized)]
     leader.settle()
     leader.evaluate(jobs)
-    check_decisions_stay(leader, jobs)
+    check_decisions_stay(leader, [key for key in jobs if not _awaits_cancellation(leader.state, key)])
+
+
+def _awaits_cancellation(state: Snapshot, key: JobKey) -> bool:
+    """Whether a dependency of the job has a superseded evaluation, which only a timer cancels.
+
+    Until then the dependency has not ended. A new leader runs that evaluation at once, and so releases the job.
+    """
+    hold = state.job_hold(*key)
+    evaluations = (found for name in hold.waiting_for for found in state.evals_by_job(key[0], name)) if hold else ()
+    return any(evaluation.status == PENDING and not evaluation.wait_until for evaluation in evaluations)
 
 
 def jobs_at_rest(state: Snapshot) -> list[JobKey]:

@@ -8,6 +8,7 @@ from random import Random
 from orch.core.serving import reasons
 from orch.model.allocs.alloc import FAILED
 from orch.sim.checkers import Violation
+from orch.sim.job_states import JobStates
 from tests.core.serving.simulation.world import START_TIMEOUT, Spec, World
 
 SECONDS = 600
@@ -20,7 +21,11 @@ class CheckedWorld(World):
     def __init__(self, *arguments, **options):
         self._since, self._holding = {}, set()
         self._cold_counts, self._called_at = {}, {}
+        self._job_states = JobStates()
         super().__init__(*arguments, **options)
+
+    def _check_write(self, events):
+        self._job_states.check(events, self.state, now=self.now)
 
     def limit(self, promise, text, seconds):
         """The condition that `text` describes holds now, and may do so for these seconds in a row."""
