@@ -13,7 +13,17 @@ from orch.model.errors import BadRequest
 MAX_TEXT: Final = 256 << 10
 """Of a text, and of a map with all that it contains. An ACL policy for a thousand namespaces has less."""
 MAX_LIST: Final = 1 << 20
-OWN_LIMITS: Final = frozenset({"job", "submission", "var", "rewrapped", "rewound"})
+OWN_LIMITS: Final = frozenset(
+    {
+        "RegisterJob.job",
+        "JobSubmission.source",
+        "JobSubmission.variables",
+        "JobSubmission.variable_flags",
+        "StoredVariable.data",
+        "RotateRootKey.rewrapped",
+        "RestoreSnapshot.rewound",
+    }
+)
 """The fields of operations that have a limit of their own, or that the servers fill from their state."""
 
 
@@ -21,7 +31,8 @@ def check_size(value: object, name: str = "the request") -> int:
     """The characters in a value, where each entry counts at least one. Raises: BadRequest, which names the field."""
     if isinstance(value, msgspec.Struct):
         fields = zip(value.__struct_fields__, value.__struct_encode_fields__, strict=True)
-        return sum(check_size(getattr(value, field), shown) for field, shown in fields if field not in OWN_LIMITS)
+        checked = ((field, shown) for field, shown in fields if f"{type(value).__name__}.{field}" not in OWN_LIMITS)
+        return sum(check_size(getattr(value, field), shown) for field, shown in checked)
     if isinstance(value, Document):
         return sum(check_size(item, field) for field, item in value.to_json().items())
     if isinstance(value, str):
