@@ -44,6 +44,15 @@ async def cells(page: Page, label: str) -> list[list[str]]:
     return await page.evaluate(f"{found}.map((row) => [...row.cells].map(words))")
 
 
+async def downloaded(page: Page, name: str) -> str:
+    """Press the Download button of a file, and return the text that the browser would save."""
+    await page.evaluate("window.saved = undefined")
+    await page.evaluate("void (URL.createObjectURL = (blob) => (blob.text().then((text) => (saved = text)), '#'))")
+    await page.evaluate("void (HTMLAnchorElement.prototype.click = () => {})")
+    await page.click(f"Download {name}")
+    return str(await page.wait("window.saved"))
+
+
 async def run(api: Secured, job: dict[str, Any]) -> None:
     await api.ok("PUT", "/v1/jobs", {"Job": {**CPU_ONLY, **job}})
 

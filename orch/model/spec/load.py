@@ -123,10 +123,13 @@ def parse_api(
     canonical: bool = False,
     priority: int = DEFAULT_PRIORITY,
     host: Host | None = None,
+    flags: tuple[str, ...] = (),
+    variables_name: str = API_VARIABLES,
 ) -> ParsedFile:
     """Parse a job for the API's parse endpoint: file functions are disabled, and undeclared variables are allowed."""
-    files = ((API_VARIABLES, variables.encode()),) if variables else ()
-    parsed = parse_file(source.encode("utf-8", "surrogateescape"), "input.hcl", Inputs(files=files, strict=False), host)
+    files = ((variables_name, variables.encode()),) if variables else ()
+    inputs = Inputs(flags=flags, files=files, strict=False)
+    parsed = parse_file(source.encode("utf-8", "surrogateescape"), "input.hcl", inputs, host)
     if not canonical or parsed.job is None or not parsed.is_valid:
         return parsed
     return replace(parsed, job=canonicalize(parsed.job, priority=priority))

@@ -41,7 +41,7 @@ def newest_evals(world, **values):
 def check(world):
     state = world.store.snapshot()
     healths = [finish(job_condition(state, job, world.now)) for job in state.jobs()]
-    overview = finish(job_lists.job_overview(state, world.now))
+    overview = finish(job_lists.job_overview(state, Query(), world.now))
     assert overview["Jobs"] == Counter(one.state for one in healths)
     assert overview["Allocations"] == sum(
         (one.tally.counts + Counter(unplaced=one.unplaced) for one in healths), Counter()

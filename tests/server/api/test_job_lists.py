@@ -70,6 +70,7 @@ def world():
     runs_by_creation=({"runs": "1"}, "theirs mine", "bad good old"),
     my_runs=({"mine": "1", "runs": "1"}, "mine", "good old"),
     my_last_finished_run=({"mine": "1", "runs": "1", "finished": "1"}, "mine", "good"),
+    my_run_that_changed_last=({"mine": "1", "runs": "1", "finished": "1", "by_activity": "1"}, "mine", "old"),
     a_name=({"match": "sweep"}, "", "good old"),
     an_id_beats_a_name=({"match": "good"}, "", "good"),
     a_name_of_another_user=({"match": "bad", "mine": "1"}, "", ""),
@@ -88,7 +89,7 @@ def test_a_short_list_also_counts_the_jobs_beyond_its_limits(world):
     "values, ids",
     worst_first_and_finished_last=({}, "queued theirs mine old plain bad good"),
     mine=({"mine": "1"}, "queued mine old plain good"),
-    a_search=({"search": "D"}, "queued old bad good"),
+    a_search=({"search": "D"}, "queued old plain bad good"),
     a_status=({"status": "succeeded"}, "plain good"),
     by_name=({"sort": "name"}, "bad good mine old plain queued theirs"),
     oldest_first=({"sort": "-submitted"}, "good bad plain mine theirs queued old"),
@@ -110,7 +111,7 @@ def test_the_allocations_of_a_job_and_of_a_node_stay_within_the_namespace(world)
 
 
 def test_the_overview_lists_what_needs_attention(world):
-    overview = finish(job_lists.job_overview(world.state, world.now))
+    overview = finish(job_lists.job_overview(world.state, query_of(), world.now))
     assert [row["ID"] for row in overview["Problems"]] == ["queued", "bad"]
     capacity = finish(nodes.node_overview(world.state))["Capacity"]
     assert (capacity["Cores"], capacity["CoresReserved"], nodes.usual_core_speed(world.state)) == (4, 0.16, 2500)

@@ -74,7 +74,10 @@ def test_a_failed_run_is_listed_by_permission_also_after_its_garbage_collection(
             assert "KeyError: 'a private label'" in cli(user, *words).out
         [row] = (row for row in json.loads(cli(reader, "ls", "-json").out) if row["ID"] == job.id)
         assert (row["Command"], row["Cause"]) == ("", "exited with code 1")
-        assert reader.get("/v1/runs/cause", job=job.id).data == {"Cause": ""}
+        assert reader.get("/v1/ui/jobs", search=job.id).data["Items"][0]["Cause"] == "exited with code 1"
+        assert reader.get("/v1/ui/jobs", search="a secret").data["Total"] == 0
+        [row] = (row for row in user.get("/v1/ui/jobs", search="A Secret").data["Items"] if row["ID"] == job.id)
+        assert (row["Command"], row["Cause"]) == ("fail.py 'a secret'", "KeyError: 'a private label'")
         assert user.get(f"/v1/state/job/{job.id}").data["Cause"] == "KeyError: 'a private label'"
         fault = reader.get(f"/v1/state/job/{job.id}").data["Fault"]["AllocID"]
         paths = (f"state/job/{job.id}", f"outcome/job/{job.id}", f"job/{job.id}/allocations", f"allocation/{fault}")
@@ -152,7 +155,7 @@ def test_an_array_has_its_counts_its_cause_and_its_files_also_in_history(world, 
         [row] = get("runs/list", match=job.id, details=True)["Jobs"]
         assert (row["State"], row["ItemCount"], row["ItemsDone"], row["ItemsFailed"]) == ("failed", 3, 1, 2)
         assert row["Cause"].startswith("item 1 (and 1 more): ")
-        assert get("runs/cause", job=job.id) == {"Cause": row["Cause"]}
+        assert get("ui/jobs", search=job.id)["Items"][0]["Cause"] == row["Cause"]
         assert get(f"state/job/{job.id}")["Cause"] == row["Cause"]
         assert b"".join(world.client.read("/v1/runs/output", job=job.id, item=2, name="out")) == b"item 2\n"
         with pytest.raises(NotFound):

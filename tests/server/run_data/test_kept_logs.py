@@ -371,7 +371,7 @@ def test_every_view_of_jobs_shows_an_idle_worker(single, run, monkeypatch):
     assert [words for words in views if "idle" in run(*words.split()).out] == []
     kept.exchange(0).result()
     assert [words for words, text in views.items() if text not in run(*words.split()).out] == []
-    assert {row["ID"]: row["KeepsWorker"] for row in single.client.get("/v1/ui/jobs").data["Items"]}["kept"]
+    assert {row["ID"]: row["Status"] for row in single.client.get("/v1/ui/jobs").data["Items"]}["kept"] == "idle"
 
 
 @pytest.mark.parametrize("path", ["/v1/calls/submit", "/v1/calls/close", "/v1/blob/private-arguments-1"])

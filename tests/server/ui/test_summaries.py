@@ -10,6 +10,8 @@ import pytest
 from orch.core.job_state.allocs import RECENT, cause, health
 from orch.model.allocs.alloc import Allocation, AllocDeploymentStatus, DesiredTransition, TaskEvent, TaskState
 from orch.model.errors import BadRequest
+from orch.model.spec.schema import SCHEMA
+from orch.server import ui
 from orch.server.api.http.query import Query
 from orch.server.api.routes.job_checks import LARGE_FILE
 from orch.server.api.summaries.paging import PAGE_SIZE, page_of
@@ -65,6 +67,27 @@ def test_pages_cover_the_filtered_rows_once_and_count_all_rows() -> None:
 def test_a_bad_sort_or_page_is_rejected(values: dict[str, str]) -> None:
     with pytest.raises(BadRequest, match=next(iter(values))):
         numbers(**values)
+
+
+def test_the_diff_knows_each_duration_of_the_job_schema() -> None:
+    script = (Path(ui.__file__).with_name("files") / "components" / "diff.js").read_text()
+    listed = set(script.partition("const DURATIONS =")[2].split("`")[1].split())
+    fields = [field for block in SCHEMA.values() for field in block.fields]
+    durations = {field.json for field in fields if field.item == "duration"}
+    ambiguous = durations & {field.json for field in fields if field.item != "duration"}
+    assert (listed, ambiguous) == (durations - ambiguous, {"Min", "Max", "After"})
+
+
+async def test_the_editor_takes_flags_and_tells_errors_in_the_variables_from_those_in_the_file(tmp_path: Path) -> None:
+    task = 'task "t" {\n driver = "raw_exec"\n config { command = var.img }\n}'
+    source = f'variable "img" {{ type = string }}\njob "a" {{\n group "g" {{\n{task}\n}}\n}}'
+    async with secured(tmp_path) as api:
+        for padding in ("", "\n" * LARGE_FILE):
+            request = {"Source": source + padding, "VariableFlags": {"img": '{"lr": 0.1}'}}
+            job = (await api.ok("PUT", "/v1/ui/parse", request))["Job"]
+            assert job["TaskGroups"][0]["Tasks"][0]["Config"]["command"] == '{"lr": 0.1}'
+            problems = (await api.ok("PUT", "/v1/ui/parse", {**request, "Variables": "\n\nimg = = 1"}))["Problems"]
+            assert {(problem["InVariables"], problem["Line"]) for problem in problems} == {(True, 3)}
 
 
 @pytest.mark.slow

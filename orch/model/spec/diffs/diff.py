@@ -10,6 +10,7 @@ from collections.abc import Iterable
 
 from orch.model.errors import UserError
 from orch.model.jobs.job import Job, Task, TaskGroup
+from orch.model.runs.kinds import has_items, has_result
 from orch.model.spec.diffs.blocks import as_text, compare_parts, flat
 from orch.model.spec.diffs.tree import EDITED, NONE, JobDiff, TaskDiff, TaskGroupDiff, change_type, field_diffs
 
@@ -92,4 +93,7 @@ def update_problem(old: Job, new: Job) -> str:
                 f"a {'' if was else 'non-'}{kind} job cannot become a {'' if will else 'non-'}{kind} job: purge "
                 "the job first, or use another ID"
             )
+    counts = [[group.count for group in job.task_groups] for job in (old, new)]
+    if has_result(old) and not has_items(old) and counts[0] != counts[1]:
+        return "a run of one program cannot change its count: start a new run, or a map or an array"
     return "only a dispatch sets Dispatched: leave the field unchanged" if old.dispatched != new.dispatched else ""

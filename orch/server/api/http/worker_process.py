@@ -48,12 +48,17 @@ _job_files: Final = Turns(1)
 
 
 class ParseRequest(Record):
-    """A job file and its variables. `priority`: the default that `canonicalize` fills in."""
+    """A job file and its variables. `priority`: the default that `canonicalize` fills in.
+
+    `flags` are `name=value`, as for `-var`. Messages name the text of `variables` as the file `variables_name`.
+    """
 
     source: str = ""
     variables: str = ""
     canonicalize: bool = False
     priority: int = DEFAULT_PRIORITY
+    flags: tuple[str, ...] = ()
+    variables_name: str = API_VARIABLES
 
 
 class ValidateRequest(Record):
@@ -98,11 +103,18 @@ async def run_in_worker(task: str, request: Record, namespace: str = NO_NAMESPAC
 
 def parse(request: ParseRequest, host: Host | None = None) -> Any:
     """The job of a file. Raises: BadRequest with all that is wrong."""
-    errors = [one for one in parse_hcl(request.variables.encode(), API_VARIABLES)[1] if one.severity == "error"]
+    _, diagnostics = parse_hcl(request.variables.encode(), request.variables_name)
+    errors = [one for one in diagnostics if one.severity == "error"]
     if errors:
         raise BadRequest(f"Variables is not valid HCL: {_listed(errors)}")
     parsed = parse_api(
-        request.source, request.variables, canonical=request.canonicalize, priority=request.priority, host=host
+        request.source,
+        request.variables,
+        canonical=request.canonicalize,
+        priority=request.priority,
+        host=host,
+        flags=request.flags,
+        variables_name=request.variables_name,
     )
     if parsed.job is None or not parsed.is_valid:
         raise BadRequest(f"the job file has errors: {_listed(parsed.diagnostics)}")

@@ -41,8 +41,9 @@ from orch.server.api.http.permissions import READ_JOB, spaces
 from orch.server.api.http.query import Query, Rejected
 from orch.server.api.http.routes import PAGED, Found, read
 from orch.server.api.routes.multiregion import with_overflows
-from orch.server.api.runs.causes import call_log_fields, may_see_exceptions
+from orch.server.api.runs.causes import call_log_fields
 from orch.server.api.runs.item_counts import item_fields
+from orch.server.api.runs.labels import may_see_exceptions
 from orch.server.api.runs.lineage import lineage_fields
 from orch.server.api.summaries.health import Health, degraded, health_of, stored_files
 from orch.server.api.summaries.job_index import job_indexes, open_jobs

@@ -12,7 +12,6 @@ from orch.common.protocols.messages import CallRequest
 from orch.core.state.rows.steps import Steps, batches
 from orch.core.state.snapshot import Snapshot
 from orch.model.errors import BadRequest, NotFound
-from orch.model.jobs.job import DEAD
 from orch.model.levels import TLS_LEVEL
 from orch.model.record import Record
 from orch.model.runs.kinds import has_upload
@@ -22,7 +21,6 @@ from orch.server.api.http.permissions import OWN_JOB, READ_JOB
 from orch.server.api.http.query import Query
 from orch.server.api.http.routes import Found, call, read
 from orch.server.api.routes.blobs import job_of
-from orch.server.api.runs.causes import cause_of
 from orch.server.api.runs.labels import label_of
 from orch.server.api.runs.listing import list_jobs
 from orch.server.api.runs.summary import find_run, summarize
@@ -48,15 +46,9 @@ async def run_list(server: Server, query: Query) -> Any:
     """The `JobListing` of the jobs that `match` names, that are `mine` and that are `runs`, or of all jobs.
 
     `unfinished` and `finished` limit the rows. `details` adds exceptions and the counts of items.
+    `by_activity` prefers the runs that have nodes, and those that have ended last.
     """
     return msgspec.to_builtins(await list_jobs(server, query))
-
-
-@call("/v1/runs/cause", methods=("GET",), needs=READ_JOB, work=WorkClass.WAITING)
-async def run_cause(server: Server, query: Query) -> Any:
-    """Why the `job` has failed, with its exception; empty for a caller who may not read the logs."""
-    run = await find_run(server, job_of(query))
-    return {"Cause": await cause_of(server, query, run) if run.job.status == DEAD else ""}
 
 
 @call("/v1/runs/counts", methods=("GET",), needs=READ_JOB, work=WorkClass.WAITING)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 import time
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -17,7 +18,7 @@ from orch.core.acl.visible import VisibleState
 from orch.core.state.rows.steps import Steps
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.workloads.job_history import collected_job
-from orch.model.errors import BadRequest
+from orch.model.errors import BadRequest, Problem
 from orch.model.jobs.job import Job
 from orch.model.record import Record
 from orch.model.spec.files.parse_file import api_document
@@ -34,7 +35,7 @@ from orch.server.api.http.routes import Found, call, read
 from orch.server.api.http.worker_process import ParseRequest, run_in_worker
 from orch.server.api.routes.job_checks import LARGE_FILE
 from orch.server.api.runs.item_counts import idle_fields
-from orch.server.api.summaries import alloc_lists, allocs, job_lists, jobs, nodes
+from orch.server.api.summaries import alloc_lists, allocs, job_lists, jobs, live_rows, nodes
 from orch.server.api.summaries.activity import activity
 from orch.server.api.summaries.gpus import gpu_holders
 from orch.server.server import Server
@@ -42,10 +43,12 @@ from orch.server.server import Server
 _SEE_JOBS: Final = spaces("list-jobs", "read-job")
 FILE_NAME: Final = "input.hcl"
 """The name under which the parser reports positions in the job file."""
+VARIABLES_NAME: Final = "Variables"
+"""The same for the text of the variables."""
 LEVELS: Final = (
     ("node", "read"), ("node", "write"), ("operator", "read"), ("plugin", "list"),
 )  # fmt: skip
-_POSITION: Final = re.compile(rf"{re.escape(FILE_NAME)}:(\d{{1,9}}),(\d{{1,9}}+)[\d,-]*+: (.*)")
+_POSITION: Final = re.compile(rf"({re.escape(FILE_NAME)}|{VARIABLES_NAME}):(\d{{1,9}}),(\d{{1,9}}+)[\d,-]*+: (.*)")
 
 
 @read("/v1/ui/session", needs=OPEN)
@@ -85,10 +88,17 @@ def variable_capabilities(state: Snapshot, query: Query) -> Found:
 def overview(state: Snapshot, query: Query) -> Found:
     """Counts and problems of the jobs and nodes that the caller may read."""
 
-    def body() -> Steps[dict[str, object]]:
-        return (yield from job_lists.job_overview(state, time.time_ns())) | (yield from nodes.node_overview(state))
+    problems: list[object] = []
 
-    return Found(body, state.index)
+    def body() -> Steps[dict[str, object]]:
+        of_jobs: dict[str, Any] = yield from job_lists.job_overview(state, query, time.time_ns())
+        problems.extend(of_jobs["Problems"])
+        return of_jobs | (yield from nodes.node_overview(state))
+
+    async def with_causes(server: Server) -> dict[str, object]:
+        return {"Problems": await live_rows.with_call_logs(server, state, query, problems)}
+
+    return Found(body, state.index, more_fields=with_causes)
 
 
 @read("/v1/ui/activity", needs=replace(_SEE_JOBS, shows=READ_JOB.shows))
@@ -106,8 +116,8 @@ def recent_activity(state: Snapshot, query: Query) -> Found:
 
 @read("/v1/ui/jobs", needs=READ_JOB)
 def job_list(state: Snapshot, query: Query) -> Found:
-    """A page of jobs with their health."""
-    return Found(lambda: job_lists.job_page(state, query, time.time_ns()), state.index)
+    """A page of the current and the collected jobs, with their states."""
+    return Found({}, state.index, more_fields=partial(live_rows.search_jobs, state, query))
 
 
 @read("/v1/ui/job", needs=READ_JOB)
@@ -188,24 +198,31 @@ def gpus(state: Snapshot, query: Query) -> Found:
 
 
 class EditorRequest(Record):
-    """The text of the job editor: a job file in HCL or JSON, and its variables."""
+    """The text of the job editor: a job file in HCL or JSON, its variables, and the values of its `-var` flags."""
 
     source: str = ""
     variables: str = ""
+    variable_flags: Mapping[str, str] = {}
+
+    @property
+    def flags(self) -> tuple[str, ...]:
+        return tuple(f"{name}={value}" for name, value in self.variable_flags.items())
 
 
 @call("/v1/ui/parse", needs=spaces("parse-job", "submit-job"), takes=EditorRequest, work=WorkClass.EXPENSIVE)
 async def parse(server: Server, query: Query) -> Any:
     """The job of a file, or all its syntax and validation errors with their lines."""
     request = query.read(EditorRequest)
-    if len(request.source) + len(request.variables) <= LARGE_FILE:
+    if len(request.source) + len(request.variables) + sum(map(len, request.flags)) <= LARGE_FILE:
         with suppress(TooHeavy):
             return await asyncio.to_thread(_parse, request)
     document = await asyncio.to_thread(api_document, request.source.encode("utf-8", "replace"))
     if document is not None:
         return {"Job": document, "Format": "json", "Problems": []}  # the plan validates it
     try:
-        task = ParseRequest(source=request.source, variables=request.variables)
+        task = ParseRequest(
+            source=request.source, variables=request.variables, flags=request.flags, variables_name=VARIABLES_NAME
+        )
         parsed = await run_in_worker("parse", task, callers.namespace())
     except BadRequest as error:
         return {"Job": None, "Problems": [_located(line) for line in str(error).splitlines()]}
@@ -218,23 +235,28 @@ def _parse(request: EditorRequest) -> dict[str, object]:
     if job is not None:
         problems = check(job, FILE_NAME).problems
     else:
-        parsed = parse_api(request.source, request.variables, host=light_host())
+        parsed = parse_api(
+            request.source, request.variables, host=light_host(), flags=request.flags, variables_name=VARIABLES_NAME
+        )
         job = parsed.job if parsed.is_valid else None
         problems = all_problems(parsed, FILE_NAME)
-    errors = [
-        {
-            "Line": one.line if one.file == FILE_NAME else 0,
-            "Column": one.column,
-            "Message": one.message if one.line and one.file == FILE_NAME else f"{one.place}{one.message}",
-            "Hint": one.hint,
-        }
-        for one in problems
-        if not one.is_warning
-    ]
+    errors = [_shown(problem) for problem in problems if not problem.is_warning]
     return {"Job": None if errors else job, "Format": kind, "Problems": errors}
+
+
+def _shown(problem: Problem) -> dict[str, str | int]:
+    is_located = problem.line > 0 and problem.file in (FILE_NAME, VARIABLES_NAME)
+    return {
+        "InVariables": problem.file == VARIABLES_NAME,
+        "Line": problem.line if is_located else 0,
+        "Column": problem.column,
+        "Message": problem.message if is_located else f"{problem.place}{problem.message}",
+        "Hint": problem.hint,
+    }
 
 
 def _located(text: str) -> dict[str, str | int]:
     found = _POSITION.search(text)
-    line, column, message = found.groups() if found else ("0", "0", text)
-    return {"Line": int(line), "Column": int(column), "Message": message, "Hint": ""}
+    file, line, column, message = found.groups() if found else ("", "0", "0", text)
+    position = {"Line": int(line), "Column": int(column)}
+    return {"InVariables": file == VARIABLES_NAME, **position, "Message": message, "Hint": ""}

@@ -1,4 +1,4 @@
-"""The command line and the commit of a run."""
+"""The command line and the commit of a run, and who may see its command line and its exceptions."""
 
 from __future__ import annotations
 
@@ -13,6 +13,11 @@ from orch.server.api.http.query import Query
 def may_read_command(query: Query, job: Job) -> bool:
     """Arguments may hold secrets, so the command line needs the capability of the upload that contains it."""
     return query.principal.acl.allows(job.namespace, "read-fs")
+
+
+def may_see_exceptions(query: Query, job: Job) -> bool:
+    """An exception can hold data, as a log can."""
+    return query.principal.acl.allows(job.namespace, "read-logs", "read-fs")
 
 
 def label_of(state: Snapshot, query: Query, job: Job) -> RunLabel:

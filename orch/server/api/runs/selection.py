@@ -20,6 +20,7 @@ from orch.server.api.http.query import Query
 from orch.server.api.routes.multiregion import away_jobs
 from orch.server.api.summaries.job_index import (
     COLLECTED,
+    EndedRunsOf,
     JobIndex,
     RunsOf,
     job_indexes,
@@ -48,6 +49,11 @@ class Wanted(NamedTuple):
         if any(limit is not None and not 0 <= limit < 2**31 for limit in limits):
             raise BadRequest("the parameters unfinished and finished take a number of jobs")
         return cls(query, query.text("match"), query.flag("mine"), query.flag("runs"), *limits)
+
+    @property
+    def is_by_activity(self) -> bool:
+        """Runs that have nodes come before those that wait, and finished runs come by the time of their end."""
+        return self.query.flag("by_activity")
 
     @property
     def is_filtered(self) -> bool:
@@ -92,6 +98,8 @@ def select(state: Snapshot, wanted: Wanted, now: int, *, most_collected: int | N
     elsewhere = {(one.job.namespace, one.job.id) for one in away}
     rows = [one for one in rows if (one.job.namespace, one.job.id) not in elsewhere]
     rows = sorted((*rows, *away), key=lambda one: -_age_key(one.job, wanted))
+    if wanted.is_by_activity:
+        rows.sort(key=lambda one: one.status in (State.QUEUED, State.CANNOT_FIT))
     finished = [one for one in rows if one.job.status == DEAD][: wanted.finished]
     has_room = wanted.finished is None or len(finished) < wanted.finished
     collected = (yield from _collected(state, wanted, indexes, most_collected)) if has_room else []
@@ -101,6 +109,8 @@ def select(state: Snapshot, wanted: Wanted, now: int, *, most_collected: int | N
 
 def _age_key(job: Job, wanted: Wanted) -> int:
     """A stop renews a job's submit time, but must not make an old run the latest run or the newest of its name."""
+    if wanted.is_by_activity and job.status == DEAD:
+        return job.modify_index
     return job.create_index if wanted.word or wanted.is_runs else job.submit_time
 
 
@@ -124,9 +134,10 @@ def _newest(
 
 
 def _own_runs(state: Snapshot, wanted: Wanted, indexes: Sequence[JobIndex], now: int) -> Steps[list[Listed]]:
-    """The caller's open runs, and enough of the runs that were created last. Only these are counted."""
+    """The caller's open runs, and enough of the runs that were created or ended last. Only these are counted."""
     jobs = {(job.namespace, job.id): job for job in open_jobs(state, indexes) if wanted.accepts(job)}
-    orders = [(index, RunsOf(user)) for index in indexes for user in wanted.users(index.namespace)]
+    order_of = EndedRunsOf if wanted.is_by_activity else RunsOf
+    orders = [(index, order_of(user)) for index in indexes for user in wanted.users(index.namespace)]
     newest = newest_of(orders, None if wanted.finished is None else wanted.finished + len(jobs))
     jobs |= {key: job for key in newest if (job := state.job(*key)) is not None}
     return (yield from with_statuses(state, indexes, jobs.values(), now))

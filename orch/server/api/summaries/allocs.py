@@ -9,6 +9,7 @@ from orch.model.allocs.alloc import Allocation
 def alloc_row(alloc: Allocation, now: int) -> dict[str, object]:
     """An allocation's row in a list."""
     task, message = cause(alloc, now)
+    tasks = alloc.allocated_resources.tasks.values() if alloc.allocated_resources else ()
     return {
         "ID": alloc.id,
         "Name": alloc.name,
@@ -20,6 +21,7 @@ def alloc_row(alloc: Allocation, now: int) -> dict[str, object]:
         "Status": health(alloc, now),
         "Task": task,
         "Cause": message,
+        "MemoryMB": sum(given.memory.memory_mb for given in tasks),
         "Canary": alloc.is_canary,
         "ModifyTime": alloc.modify_time,
     }

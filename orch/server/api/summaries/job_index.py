@@ -24,6 +24,7 @@ from orch.core.state.workloads.job_history import collected_job
 from orch.model.allocs.alloc import Allocation
 from orch.model.allocs.termination import Reason, reason_of
 from orch.model.jobs.job import DEAD, Job
+from orch.model.jobs.state import OF_OUTCOME, State
 from orch.model.runs.kinds import has_result
 from orch.model.values import MINUTE
 from orch.server.api.summaries.jobs import forget_health, job_condition
@@ -57,6 +58,20 @@ class Finished(NamedTuple):
 
     status: str
     is_child: bool
+
+
+class CollectedAs(NamedTuple):
+    """Names the part of the order `COLLECTED` with one status. `kind` tells the tuple from other orders' names."""
+
+    status: str
+    kind: str = COLLECTED
+
+
+class EndedRunsOf(NamedTuple):
+    """Names the order of one user's settled runs, by the log index of their end. `kind` is as for `CollectedAs`."""
+
+    user: str
+    kind: str = ENDED
 
 
 class RunsOf(NamedTuple):
@@ -110,6 +125,10 @@ class JobIndex:
     def finished(self) -> Mapping[Finished, int]:
         """The number of settled jobs of each kind."""
         return {name: len(order) for name, order in self._orders.items() if isinstance(name, Finished)}
+
+    def collected(self) -> Mapping[CollectedAs, int]:
+        """The number of collected jobs of each status."""
+        return {name: len(order) for name, order in self._orders.items() if isinstance(name, CollectedAs)}
 
     def holding(self, table: str, status: str) -> list[Holding]:
         """The orders of a table's records with this status; without a status, all orders of the table."""
@@ -172,8 +191,11 @@ class JobIndex:
             of_job = yield from job_condition(state, job, now)
             status, healths = of_job.state, of_job.tally.counts
             positions.append((Finished(status, bool(job.parent_id)), (job.submit_time, job_id)))
+            if has_result(job):
+                positions.append((EndedRunsOf(user_of(job)), (job.modify_index, job_id)))
         elif (row := collected_job(state, self.namespace, job_id)) and row.outcome and row.record:
-            positions += [(COLLECTED, (row.job_index, job_id))] * row.record.is_readable
+            names = (COLLECTED, CollectedAs(OF_OUTCOME.get(row.outcome, State.UNKNOWN)))
+            positions += [(name, (row.job_index, job_id)) for name in names if row.record.is_readable]
         client_statuses = Counter(alloc.client_status for alloc in allocs)
         counts = (tuple(counter.items()) for counter in (healths, client_statuses, listed))
         return False, _Entry(tuple(positions), status, *counts)

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
+from orch.core.job_state.holders import Holders
 from orch.core.state.rows.steps import Steps, batches, finish
 from orch.core.state.snapshot import Snapshot
 from orch.model.jobs.job import DEAD, Job
@@ -26,6 +27,17 @@ class Listed(NamedTuple):
 
     job: Job
     status: str
+
+
+class Collected(NamedTuple):
+    """What history adds to a list. The jobs of `rows` have only the fields by which a list sorts.
+
+    `later` counts, by status, the jobs that sort after the page. Of `unread` jobs, only the ID is known so far.
+    """
+
+    rows: Sequence[Listed] = ()
+    later: Mapping[str, int] = {}
+    unread: int = 0
 
 
 def _urgency(one: Listed) -> tuple[bool, int, int]:
@@ -54,14 +66,24 @@ def newest_settled(state: Snapshot, orders: Iterable[tuple[JobIndex, Finished]],
     return [job for key in newest_of(orders, limit) if (job := state.job(*key)) is not None]
 
 
+def is_found(search: str, texts: Iterable[str], commit: str = "") -> bool:
+    """Whether the lowercase `search` is a part of a text, or the start of the commit."""
+    return any(search in text.lower() for text in texts) or commit.startswith(search)
+
+
 def _matches(state: Snapshot, query: Query, job: Job, search: str) -> bool:
-    """A run is also found by its name, and by as much of its label as the caller may read."""
-    if search in job.id.lower():
+    """A run is also found by as much of its label as the caller may read."""
+    if search in job.id.lower() or search in job.name.lower():
         return True
     if not has_upload(job):
         return False
     label = label_of(state, query, job)
-    return any(search in text.lower() for text in (job.name, label.command)) or label.commit.startswith(search)
+    return is_found(search, (label.command,), label.commit)
+
+
+def needs_every_job(query: Query) -> bool:
+    """Only searches, `parent`, `mine` and the sort orders that the index lacks visit every job."""
+    return query.text("sort") not in NEWEST_FIRST or query.flag("mine") or any(map(query.text, ("search", "parent")))
 
 
 def _is_listed(query: Query, status: str, *, is_child: bool) -> bool:
@@ -99,15 +121,26 @@ def _first_rows(
     return rows + settled, rest - Counter(one.status for one in settled)
 
 
-def job_page(state: Snapshot, query: Query, now: int) -> Steps[ListPage]:
-    """A page of jobs. Only searches, `mine` and the sort orders that the index lacks visit every job."""
+def job_page(state: Snapshot, query: Query, now: int, collected: Collected | None = None) -> Steps[ListPage]:
+    """A page of jobs. The row of a `collected` job has only its ID and its status."""
+    collected = collected or Collected()
     indexes = yield from job_indexes(state, query.namespaces, now)
-    if query.text("sort") in NEWEST_FIRST and not (query.text("search") or query.text("parent") or query.flag("mine")):
-        rows, rest = yield from _first_rows(state, query, indexes, now)
+    if needs_every_job(query):
+        rows, rest = (yield from _all_rows(state, query, indexes, now)), Counter[str]()
     else:
-        rows, rest = (yield from _all_rows(state, query, indexes, now)), Counter()
+        rows, rest = yield from _first_rows(state, query, indexes, now)
+
+    holders = Holders(state)
+
+    def show(listed: Listed) -> dict[str, object]:
+        job = listed.job
+        if state.job(job.namespace, job.id) is None:
+            return {"ID": job.id, "Namespace": job.namespace, "Status": listed.status, "IsCollected": True}
+        return _row(state, query, job, now, holders) | workload(state, query, job)
+
+    current = [one for one in rows if not one.job.parent_id or _is_listed(query, one.status, is_child=True)]
     return page_of(
-        [one for one in rows if not one.job.parent_id or _is_listed(query, one.status, is_child=True)],
+        [*current, *collected.rows],
         query,
         status=lambda one: one.status,
         orders={
@@ -118,16 +151,16 @@ def job_page(state: Snapshot, query: Query, now: int) -> Steps[ListPage]:
             "priority": lambda one: -one.job.priority,
             "submitted": lambda one: -one.job.submit_time,
         },
-        show=lambda one: _row(state, one.job, now) | workload(state, query, one.job),
-        later=rest,
+        show=show,
+        later=rest + Counter(collected.later),
     )
 
 
-def _row(state: Snapshot, job: Job, now: int) -> dict[str, object]:
-    return job_row(state, finish(job_condition(state, job, now)), now)
+def _row(state: Snapshot, query: Query, job: Job, now: int, holders: Holders) -> dict[str, object]:
+    return job_row(state, query, finish(job_condition(state, job, now)), now, holders)
 
 
-def job_overview(state: Snapshot, now: int) -> Steps[dict[str, object]]:
+def job_overview(state: Snapshot, query: Query, now: int) -> Steps[dict[str, object]]:
     """Counts of jobs and allocations by status, and the jobs that need attention."""
     indexes = yield from job_indexes(state, None, now)
     jobs, allocations, troubled = Counter[str](), Counter[str](), []
@@ -142,9 +175,9 @@ def job_overview(state: Snapshot, now: int) -> Steps[dict[str, object]]:
             jobs[kind.status] += count
             if kind.status in ATTENTION:
                 troubled += [Listed(job, kind.status) for job in newest_settled(state, [(index, kind)], MAX_PROBLEMS)]
-    shown, problems = Counter[str](), []
+    shown, problems, holders = Counter[str](), [], Holders(state)
     for job, status in sorted(troubled, key=_urgency):
         shown[status] += 1
         if shown[status] <= MAX_PROBLEMS:
-            problems.append(_row(state, job, now))
+            problems.append(_row(state, query, job, now, holders))
     return {"Jobs": jobs, "Allocations": +allocations, "Problems": problems}

@@ -7,7 +7,8 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from orch.core.job_state.allocs import CRASH_LOOP
-from orch.core.job_state.condition import Condition, cause_of, condition_of, describe_stall, hold_reason, waiting_of
+from orch.core.job_state.condition import Condition, cause_of, condition_of, hold_reason
+from orch.core.job_state.holders import Holders
 from orch.core.job_state.tally import Tally, tally_of
 from orch.core.state.rows.steps import Steps
 from orch.core.state.snapshot import Snapshot
@@ -20,8 +21,9 @@ from orch.model.runs.kinds import has_result
 from orch.model.values import MINUTE
 from orch.server.api.encoding.wire import full
 from orch.server.api.http.query import Query
+from orch.server.api.runs.labels import may_see_exceptions
 from orch.server.api.summaries.allocs import alloc_row
-from orch.server.api.summaries.workload import gang, submitter, workload
+from orch.server.api.summaries.workload import busy_time, gang, submit_time_of, submitter, workload
 
 ATTENTION: Final = (
     State.CRASH_LOOP,
@@ -74,8 +76,10 @@ def job_condition(state: Snapshot, job: Job, now: int) -> Steps[Condition]:
     return condition_of(state, job, (yield from cached_tally(state, job, now)))
 
 
-def job_row(state: Snapshot, one: Condition, now: int) -> dict[str, object]:
-    """A job in a list, with the evidence for its status."""
+def job_row(
+    state: Snapshot, query: Query, one: Condition, now: int, holders: Holders | None = None
+) -> dict[str, object]:
+    """A job in a list, with the evidence for its status. The rows of a list share their `holders`."""
     job = one.job
     blocked = state.blocked_evals_by_job(job.namespace, job.id)
     evaluations = state.evals_by_job(job.namespace, job.id) if one.unplaced else ()
@@ -88,16 +92,14 @@ def job_row(state: Snapshot, one: Condition, now: int) -> dict[str, object]:
         "NodePool": job.node_pool,
         "Priority": job.priority,
         "Version": job.version,
-        "SubmitTime": job.submit_time,
+        "SubmitTime": submit_time_of(state, job),
         "Status": one.state,
-        "Cause": cause_of(state, one, now),
+        "Cause": cause_of(state, one, now, with_exception=may_see_exceptions(query, job), holders=holders),
         "IsRun": has_result(job),
         "Allocations": {**one.tally.counts, **({"unplaced": one.unplaced} if one.unplaced else {})},
         "Broken": alloc_row(one.tally.broken[0], now) if one.tally.broken else None,
-        "Stall": describe_stall(job, one.tally.stalled[0]) if one.tally.stalled else "",
         "Outcome": full(one.outcome),
         "Held": hold_reason(state, job),
-        "QueueMessage": waiting_of(state, job).message,
         "Deployment": full(one.deployment),
         "EvalID": evaluation.id if evaluation else "",
         "FailedTGAllocs": full(failed.failed_tg_allocs) if failed else None,
@@ -109,11 +111,12 @@ def job_detail(state: Snapshot, query: Query, job: Job, now: int) -> Steps[dict[
     one = yield from job_condition(state, job, now)
     live = [alloc for alloc in state.allocs_by_job(job.namespace, job.id) if not alloc.is_terminal]
     return {
-        **job_row(state, one, now),
+        **job_row(state, query, one, now),
         **workload(state, query, job),
         "Submitters": {
             str(old.version): submitter(state, query, old) for old in state.job_versions(job.namespace, job.id)
         },
+        "BusyTime": busy_time(state, job, now),
         "Gang": gang(state, job, now, query.number("attempt") or 0),
         "NextLaunch": next_launch(job.periodic, now)
         if job.periodic and one.state is State.PERIODIC and job.periodic.enabled and not job.is_parameterized

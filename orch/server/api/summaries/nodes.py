@@ -169,13 +169,17 @@ def node_page(state: Snapshot, query: Query) -> Steps[ListPage]:
 
 
 def capacity(state: Snapshot, query: Query) -> Steps[dict[str, object]]:
-    """Every node's load as columns, and the nodes that run the `job`."""
+    """Every node's load as columns, and the nodes that run the `job`, in each requested namespace that has the job."""
     loads = yield from _all_loads(state)
     loads.sort(key=lambda one: natural(one.name))
     columns = zip(*loads, strict=True) if loads else [()] * len(COLUMNS)
-    allocs = state.allocs_by_job(query.namespace, query.text("job")) if query.text("job") else ()
+    job_id = query.text("job")
+    names = [namespace.name for namespace in state.namespaces() if query.namespaces in (None, namespace.name)]
+    having = sorted(name for name in names if state.job(name, job_id))
+    allocs = [alloc for name in having for alloc in state.allocs_by_job(name, job_id)]
     return {
         "Columns": dict(zip(COLUMNS, columns, strict=True)),
+        "JobNamespaces": having,
         "JobNodes": sorted({alloc.node_id for alloc in allocs if not alloc.is_terminal}),
     }
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from operator import attrgetter
 from typing import Final
 
 from orch.core.acl.members import member_name
@@ -10,7 +11,7 @@ from orch.core.state.snapshot import Snapshot
 from orch.model.allocs.alloc import Allocation
 from orch.model.allocs.gang import latest_attempt, rank_of
 from orch.model.jobs.job import DEAD, Job
-from orch.model.runs.kinds import has_result, keeps_worker
+from orch.model.runs.kinds import has_result
 from orch.server.api.http.query import Query
 from orch.server.api.runs.labels import label_of
 from orch.server.api.summaries.allocs import alloc_row
@@ -19,7 +20,7 @@ MAX_MEMBERS: Final = 256
 
 
 def workload(state: Snapshot, query: Query, job: Job) -> dict[str, str | float]:
-    """The owner, the GPUs and a run's label; for a batch job also the start, the end and the time limit, or 0."""
+    """The owner, the resources and a run's label; for a batch job also the start, the end and the time limit, or 0."""
     start, end = run_span(state, job)
     deadlines = (deadline_of(state, alloc) for alloc in _batch_allocs(state, job) if not alloc.is_terminal)
     label = label_of(state, query, job)
@@ -29,9 +30,9 @@ def workload(state: Snapshot, query: Query, job: Job) -> dict[str, str | float]:
         "Command": label.command,
         "Commit": label.commit,
         "ItemCount": label.item_count,
-        "KeepsWorker": keeps_worker(job),
         "Owner": job.owner or submitter(state, query, job),
         "GPUs": gpu_count(job),
+        "MemoryMB": _memory_mb(job),
         "StartTime": start,
         "EndTime": end,
         "Deadline": min(filter(None, deadlines), default=0),
@@ -43,16 +44,48 @@ def gpu_count(job: Job) -> float:
     return sum(group.count * gpus_of(task) for group in job.task_groups for task in group.tasks)
 
 
+def _memory_mb(job: Job) -> int:
+    asked = ((group.count, task.resources) for group in job.task_groups for task in group.tasks)
+    return sum(count * resources.memory_mb for count, resources in asked if resources is not None)
+
+
 def run_span(state: Snapshot, job: Job) -> tuple[int, int]:
-    """When a batch job's latest run was placed, and when that run ended; 0 for what has not happened."""
+    """When a batch job's present work was first placed, and when that work ended; 0 for what has not happened."""
     allocs = _batch_allocs(state, job)
     start = min((alloc.create_time for alloc in allocs), default=0)
     return start, max(map(_end_of, allocs), default=0) if job.status == DEAD else 0
 
 
+def submit_time_of(state: Snapshot, job: Job) -> int:
+    """A stop is no submission, and neither is a later version of a run."""
+    if not job.version or not (job.stop or has_result(job)):
+        return job.submit_time
+    times = [version.submit_time for version in state.job_versions(job.namespace, job.id) if not version.stop]
+    choose = min if has_result(job) else max
+    return choose(times, default=job.submit_time)
+
+
+def busy_time(state: Snapshot, job: Job, now: int) -> int:
+    """For how long the job has had any allocation, in ns; 0 unless those of its first version are on record."""
+    allocs = _batch_allocs(state, job)
+    if all(alloc.job_version for alloc in allocs):
+        return 0
+    total = reached = 0
+    for alloc in sorted(allocs, key=attrgetter("create_time")):
+        end = _end_of(alloc) if alloc.is_client_terminal else now
+        total += max(end - max(alloc.create_time, reached), 0)
+        reached = max(reached, end)
+    return total
+
+
 def _batch_allocs(state: Snapshot, job: Job) -> list[Allocation]:
-    """Stopping a job makes a version without allocations, so the version before the stop counts."""
+    """The allocations of the present work. A run continues its work in each version, and a job file starts anew.
+
+    Stopping a job makes a version without allocations, so the version before the stop counts.
+    """
     allocs = state.allocs_by_job(job.namespace, job.id, any_create_index=False) if job.type.endswith("batch") else ()
+    if has_result(job):
+        return list(allocs)
     version = max((alloc.job_version for alloc in allocs), default=0) if job.stop else job.version
     return [alloc for alloc in allocs if alloc.job_version == version or not alloc.is_terminal]
 

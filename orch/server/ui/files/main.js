@@ -4,7 +4,7 @@ import { Header, Select, optionsOf } from "./components/basic.js";
 import { Navigation, SECTIONS, badge, useProblems } from "./components/navigation.js";
 import { Palette } from "./components/palette.js";
 import { useApi, watchSession } from "./lib/api.js";
-import { dropDrafts } from "./lib/drafts.js";
+import { dialogDrafts, dropDrafts } from "./lib/drafts.js";
 import { html, render, useErrorBoundary, useState } from "./lib/html.js";
 import { app, go, href, onUpdate, param, update } from "./lib/state.js";
 import { onTokenChange, restoreToken, token } from "./lib/token.js";
@@ -166,7 +166,11 @@ onUpdate(() => {
   region = param("region");
   watchSession(); // a token's capabilities differ between regions
 });
-onTokenChange(() => (token() || dropDrafts(), watchSession()));
+onTokenChange(() => {
+  dialogDrafts.clear();
+  if (!token()) dropDrafts();
+  watchSession();
+});
 document.addEventListener("click", followLink);
 document.addEventListener("keydown", shortcut);
 matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => update({})); // canvases repaint

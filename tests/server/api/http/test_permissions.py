@@ -77,7 +77,6 @@ ADMITTED = {
     "PUT /v1/history/keep": SUBMITTERS,
     "DELETE /v1/history/keep": SUBMITTERS,
     "GET /v1/runs/list": READERS,
-    "GET /v1/runs/cause": READERS,
     "GET /v1/runs/counts": READERS,
     "GET /v1/runs/summary": READERS,
     "GET /v1/runs/output": FILE_READERS,

@@ -69,7 +69,11 @@ RUN = (
 
 
 @cases(
-    "search, ids", name=("sweep", {"run"}), command=("--key", {"run"}), commit=("abc", {"run"}), middle=("123", set())
+    "search, ids",
+    name=("sweep", {"run", "plain"}),
+    command=("--key", {"run"}),
+    commit=("abc", {"run"}),
+    middle=("123", set()),
 )
 def test_a_search_finds_a_run_by_its(search, ids):
     assert listed(RUN, search=search) == ids
@@ -169,6 +173,17 @@ def test_the_span_of_a(job, span):
         for number, start in enumerate((10, 30))
     ]
     assert workload.run_span(state_of(job, *ended), job) == span
+
+
+@cases("versions, busy", overlaps_and_pauses_left_out=((0, 0, 2), 25), first_version_collected=((2, 2, 2), 0))
+def test_the_busy_time_of_a_map_with(versions, busy):
+    job = batch(Version=2, Orch={"Run": {"Function": {"Calls": 9}}})
+    ended = [
+        make_alloc(str(start), client_status="complete", job_version=number, create_time=start, modify_time=start + 10)
+        for number, start in zip(versions, (10, 15, 60), strict=True)
+    ]
+    state = state_of(job, *ended)
+    assert (workload.busy_time(state, job, 100), workload.run_span(state, job)) == (busy, (10, 70))
 
 
 def test_hidden_child_jobs_fill_no_page(monkeypatch):

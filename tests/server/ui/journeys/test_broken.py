@@ -42,7 +42,7 @@ async def test_from_the_overview_to_the_cause_and_its_log(page: Page, api: Secur
     await page.fill("Status", "failed")
     await page.see_no("report")
     await page.click("etl")
-    await page.see("Task t: exited with code 3", "1 failed")
+    await page.see("exited with code 3", "task t of", "1 failed")
     await page.audit("job-failed")
     await page.click("Logs")
     await page.see("stderr of t", MARKUP)

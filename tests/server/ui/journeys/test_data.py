@@ -8,7 +8,7 @@ from pathlib import Path
 import orch
 from tests.support.chromium import Page
 from tests.support.secured import Secured
-from tests.support.ui_steps import JOURNEY, cells, purge, sign_in
+from tests.support.ui_steps import JOURNEY, cells, downloaded, purge, sign_in
 
 pytestmark = JOURNEY
 BASE = "base-distilgpt2-pretrained"
@@ -64,8 +64,8 @@ async def test_a_versions_files_come_in_pages(page: Page, api: Secured, tmp_path
     await asyncio.to_thread(cluster.data.put, "images", directory.parent)
     await sign_in(page, api.root, "data/images")
     await page.see("Files of images@1", "Page 1 of 2, 51 in total")
-    assert await cells(page, "Files") == [[f"cat/{number:02}.png", "2 KiB"] for number in range(50)]
+    assert await cells(page, "Files") == [[f"cat/{number:02}.png", "2 KiB", "Download"] for number in range(50)]
     await page.audit("data-files")
     await page.click("Next")
-    await page.see("cat/50.png")
+    assert await downloaded(page, "cat/50.png") == "\0" * 2048
     await asyncio.to_thread(cluster.data.delete, "images", all=True)

@@ -36,7 +36,7 @@ async def test_the_curl_line_wakes_a_sleeping_endpoint_and_the_page_plots_the_re
         with socket.create_server(("127.0.0.1", int(api.cluster.server.settings["ingress.port"]))):
             await asyncio.to_thread(serve, api, tmp_path)
             await sign_in(page, api.root, "jobs/chat@default")
-            await page.see("server 1 has no ingress", "no response in the last hour")
+            await page.see("server 1 has no ingress", "no response since", "since its last restart")
         await page.open("jobs?search=chat")
         await page.see("sleeping", row="chat")
         await page.click("chat")
@@ -52,7 +52,7 @@ async def test_the_curl_line_wakes_a_sleeping_endpoint_and_the_page_plots_the_re
         (url,) = (await api.ok("GET", "/v1/endpoint/chat"))["URLs"]
         for path, status in (("/", 200), ("/read?/missing", 502)):
             assert await asyncio.to_thread(status_of, url + path, "secret") == status
-        await page.see(url, "Requests per 10s, 3 in the last hour", "Errors per 10s, 1 in the last hour", "p99")
+        await page.see(url, "Requests per 10s, 3 since", "Errors per 10s, 1 since", "p99")
         assert await page.evaluate("document.querySelectorAll('.chart canvas').length") == 4
         await page.audit("endpoint")
         async with page.on_a_phone():

@@ -12,7 +12,7 @@ pytestmark = JOURNEY
 
 
 async def test_a_long_line_is_marked_and_the_page_of_a_task_restarts_that_task(page, api):
-    long_line = f"head -c 12000 /dev/zero | tr '\\0' x; echo; {SLEEP}"
+    long_line = f"head -c 12000 /dev/zero | tr '\\0' x; echo needle; {SLEEP}"
     job = job_of("pair", shell_task(SLEEP))
     job["TaskGroups"][0]["Tasks"].append({**shell_task(long_line), "Name": "side"})
     await run(api, job)
@@ -20,6 +20,8 @@ async def test_a_long_line_is_marked_and_the_page_of_a_task_restarts_that_task(p
     (alloc,) = running(api, "pair")
     await sign_in(page, api.root, f"allocations/{alloc.id}/side/logs")
     await page.see("[cut: download the log for the whole line]")
+    await page.fill("find", "needle")
+    await page.wait("field('find').value && words(document.querySelector('.log')).startsWith('xxx')")
     await page.click("Signal")
     await page.wait("field('Task')?.value === 'side'")
     await page.click("Cancel")
@@ -36,10 +38,18 @@ async def test_a_run_has_no_scaling_and_its_purge_names_its_files(page, api, tmp
     job = await asyncio.to_thread(orch.run_command, "true", **settings)
     await sign_in(page, api.root, f"jobs/{job.id}@default")
     await page.see("cannot fit", "Task groups")
-    assert not await page.evaluate("Boolean(control('Scale'))")
+    assert not await page.evaluate("Boolean(control('Scale') || control('Edit'))")
+    stored = await api.ok("GET", f"/v1/job/{job.id}")
+    stored["TaskGroups"][0]["Count"] = 2
+    for path, body, reason in (
+        (f"job/{job.id}/scale", {"Count": 2, "Target": {"Group": stored["TaskGroups"][0]["Name"]}}, "cannot be scaled"),
+        ("jobs", {"Job": stored}, "cannot change its count"),
+    ):
+        status, text = await api.raw("PUT", f"/v1/{path}", body)
+        assert status >= 400 and reason in text
     await asyncio.to_thread(job.stop)
     await page.click("Purge")
-    await page.see("all its versions, logs, outputs, checkpoints and results")
+    await page.see("all its versions, logs, outputs, checkpoints, results and uploaded code")
     await purge(page, api, job.id)
 
 

@@ -48,7 +48,7 @@ async def test_a_map_shows_its_progress_and_groups_its_failures(page: Page, api:
     [alloc] = await api.ok("GET", f"/v1/job/{handle.id}/allocations")
     [directory] = api.cluster.folder.glob(f"*/*/{alloc['ID']}/alloc")
     (directory / "gate").touch()
-    await page.see("38 of 40 done, 2 failed", "2 items ValueError", "Items 0, 7", "<b>bad</b> item 7")
+    await page.see("40 of 40 ended, 2 failed", "2 items ValueError", "Items 0, 7", "<b>bad</b> item 7")
     await page.wait("/Average rate [0-9.]+ per (second|minute)/.test(words(document.body))")
     await page.wait("control('Purge') && !control('Scale') && !control('Edit')")
     await audit_both_widths(page, "map")
@@ -174,7 +174,7 @@ async def test_history_has_calls_owner_pipeline_and_attempts(browser: Browser, t
         sweep = await asyncio.to_thread(fill, world)
         async with browser.page(world.address) as page:
             await sign_in(page, world.token, f"jobs/{sweep}@default")
-            await page.see("From history", "night shift", "39 of 40 done, 1 failed", "1 item ValueError: bad item 7")
+            await page.see("From history", "night shift", "40 of 40 ended, 1 failed", "1 item ValueError: bad item 7")
             await page.audit("map-history")
             await page.open("jobs/report@default")
             await page.wait("document.querySelector('.graph')?.textContent.includes('gang succeeded')")
@@ -213,9 +213,7 @@ async def test_a_collected_job_is_read_only(browser: Browser, tmp_path: Path) ->
         await asyncio.to_thread(world.collect, "night")
         async with browser.page(world.address) as page:
             await page.open("jobs")
-            await page.see("There are no current jobs")
-            await page.click("History")
-            await page.see("failed", row="night")
+            await page.see("failed", "in history", "exited with code 3", row="night")
             await page.audit("jobs-history")
             await page.click("night")
             await page.see("From history", "exited with code 3", "Duration")

@@ -17,7 +17,7 @@ from tests.support.ui_steps import JOURNEY, sign_in
 
 pytestmark = [*JOURNEY, pytest.mark.extended]
 EMPTY: Final = {
-    "Overview": "There are no jobs yet",
+    "Overview": "There are no current jobs",
     "Jobs": "There are no jobs yet",
     "Queue": "No job is waiting",
     "Data": "There is no named data",

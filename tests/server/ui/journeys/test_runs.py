@@ -14,7 +14,7 @@ from tests.support.cluster import until
 from tests.support.nvml import FakeNvml
 from tests.support.projects import git
 from tests.support.secured import Secured
-from tests.support.ui_steps import JOURNEY, cells, purge, sign_in
+from tests.support.ui_steps import JOURNEY, cells, downloaded, purge, sign_in
 
 pytestmark = JOURNEY
 TRAIN = """
@@ -29,10 +29,6 @@ while not pathlib.Path(os.environ["NOMAD_ALLOC_DIR"], "gate").exists():
     time.sleep(0.05)
 if "--fail" in sys.argv:
     raise RuntimeError("the loss is <i>nan</i>")
-"""
-SAVED = """
-window.URL.createObjectURL = (blob) => (blob.text().then((text) => (window.saved = text)), "#");
-HTMLAnchorElement.prototype.click = () => {};
 """
 
 
@@ -66,14 +62,10 @@ async def test_a_run_leads_with_its_command_usage_log_and_files(
     await page.audit("run-running")
     await open_gate(api, job_id)
     await page.see("RuntimeError: the loss is <i>nan</i>", "87% at peak", "3 MiB in 1 file")
-    await page.wait(
-        "document.querySelector('.callout').textContent.trim() === 'RuntimeError: the loss is <i>nan</i> Logs'"
-    )
+    await page.wait("words(document.querySelector('.callout')) === 'RuntimeError: the loss is <i>nan</i> Logs'")
     assert await cells(page, "Outputs") == [["out/<i>metrics.json", "14 B", "Download"]]
     await page.see("To resume from a generation", "(default)")
-    await page.evaluate(f"void (() => {{{SAVED}}})()")
-    await page.evaluate("document.querySelector('.outputs button').click()")
-    assert await page.wait("window.saved") == '{"loss": 0.25}'
+    assert await downloaded(page, "out/<i>metrics.json") == '{"loss": 0.25}'
     await page.audit("run-failed")
     await page.open("")
     await page.see("Your recent runs", " cores")
@@ -112,11 +104,9 @@ async def test_an_array_shows_its_items_and_their_files(page: Page, api: Secured
     run = await asyncio.to_thread(orch.run_command, "sh", "-c", script, array="0-1", outputs=["out"], **settings)
     await until(lambda: api.state.job("default", run.id).status == "dead")
     await sign_in(page, api.root, f"jobs/{run.id}@default")
-    await page.see("Items 1 of 2 done, 1 failed", "1 item exit code 1", "out (item 1)", "item 1: exit code 1")
+    await page.see("Items 2 of 2 ended, 1 failed", "1 item exit code 1", "out (item 1)", "item 1: exit code 1")
     assert await cells(page, "Outputs") == [[f"out (item {index})", "2 B", "Download"] for index in range(2)]
-    await page.evaluate(f"void (() => {{{SAVED}}})()")
-    await page.evaluate("document.querySelector('.outputs button').click()")
-    assert await page.wait("window.saved") == "0\n"
+    assert await downloaded(page, "out (item 0)") == "0\n"
     await page.audit("array")
     await page.open("jobs")
     await page.see("1 successful", "1 failed", "of 2 items", row=run.id)
@@ -124,12 +114,15 @@ async def test_an_array_shows_its_items_and_their_files(page: Page, api: Secured
 
 
 @pytest.mark.extended
-async def test_the_list_shows_a_kept_worker_as_idle(page: Page, api: Secured) -> None:
+async def test_a_kept_worker_is_idle_in_the_list_and_on_its_page(page: Page, api: Secured) -> None:
     cluster = orch.Cluster(orch.Client(api.cluster.address, token=api.root))
-    call = await asyncio.to_thread(orch.function(abs, cluster=cluster, cpu=50, memory=128, keep_warm="1h").submit, -1)
+    kept = orch.function(abs, cluster=cluster, cpu=50, memory=128, keep_warm="1h")  # its worker ends with it
+    call = await asyncio.to_thread(kept.submit, -1)
     await asyncio.to_thread(call.result, 60)
     await sign_in(page, api.root, "jobs")
     await page.see("idle", row=call.id)
+    await page.click(call.id)
+    await page.wait("document.querySelector('h1 .chip')?.innerText.includes('idle')")
     await purge(page, api, call.id)
 
 

@@ -17,7 +17,7 @@ async def test_why_a_job_waits(page: Page, api: Secured) -> None:
     for name in ("evaluate", "publish"):
         await run(api, job_of(name, shell_task("true"), Type="batch", Orch={"After": ["pretrain"]}))
     await sign_in(page, api.root, "")
-    await page.see("cannot fit", "could not hold the job", row="pretrain default")
+    await page.see("cannot fit", "the largest node has", row="pretrain default")
     await page.wait("document.querySelector('[href$=queue] + .badge')?.innerText >= 3")
     await page.click("Explain", row="pretrain default")
     await page.see("in the queue", "With enough free memory 0 nodes", "What would make it fit")

@@ -1,10 +1,14 @@
 // Buttons that change the cluster, and their confirmation dialog.
-import { isConflict, refresh } from "../lib/api.js";
+import { abandonWrites, isConflict, refresh } from "../lib/api.js";
+import { dialogDrafts } from "../lib/drafts.js";
 import { html, useLayoutEffect, useRef, useState } from "../lib/html.js";
-import { app, notify, update } from "../lib/state.js";
+import { app, notify, param, update } from "../lib/state.js";
 
 const conflict = (subject) =>
   `Nothing was changed: ${subject} changed after you loaded it. Close this dialog and review its current state.`;
+const KEPT = " The dialog will open with what you have typed.";
+const ABANDONED = "You have stopped waiting. The request may or may not have been applied.";
+const REJECTED = "The token has expired or is not valid. Copy what you need, close this dialog, and sign in again.";
 
 /**
  * `denied` is the reason why the button is disabled. `dialog` returns the confirmation, or a promise of it:
@@ -36,7 +40,23 @@ export function Modal({ label, onClose, isLocked, children }) {
 
 export const closeModal = () => document.querySelector("dialog")?.close();
 
+/** Keys with their values, which may have line breaks. `value` is a list of pairs. */
+function Pairs({ label, value: pairs, onChange }) {
+  const change = (at, pair) => onChange(pairs.with(at, pair));
+  return html`<fieldset><legend>${label}</legend>
+    ${pairs.map(
+      ([key, text], at) => html`<div class="pair">
+      <input name="key.${at}" aria-label="Key ${at + 1}" placeholder="Key" autocomplete="off" value=${key} onInput=${({ target }) => change(at, [target.value, text])} />
+      <textarea name="value.${at}" aria-label="Value ${at + 1}" placeholder="Value" rows=${Math.min(8, text.split("\n").length)} spellcheck=${false} value=${text} onInput=${({ target }) => change(at, [key, target.value])} />
+      <button type="button" aria-label="Remove item ${at + 1}" onClick=${() => onChange(pairs.toSpliced(at, 1))}>Remove</button>
+    </div>`,
+    )}
+    <button type="button" onClick=${() => onChange([...pairs, ["", ""]])}>Add item</button>
+  </fieldset>`;
+}
+
 function Field({ field: { label, type = "text", options, value: _, ...rest }, value, onChange }) {
+  if (type === "pairs") return html`<${Pairs} label=${label} value=${value} onChange=${onChange} />`;
   const onInput = ({ target }) => onChange(type === "checkbox" ? target.checked : target.value);
   if (type === "checkbox")
     return html`<label class="check"><input type="checkbox" ...${rest} checked=${value} onInput=${onInput} /> ${label}</label>`;
@@ -49,41 +69,82 @@ function Field({ field: { label, type = "text", options, value: _, ...rest }, va
   </select></label>`;
 }
 
+/** Typed values outlast an error, Escape and a change of the page. Success drops them, as does Cancel without an error. */
 export function Confirmation({ spec }) {
   const { title, label, danger, effect, details, fields = [], typed, subject, run } = spec;
-  const [values, setValues] = useState(() => Object.fromEntries(fields.map(({ name, value = "" }) => [name, value])));
+  const initial = Object.fromEntries(fields.map(({ name, value = "" }) => [name, value]));
+  const [draftKey] = useState(JSON.stringify([app.url.pathname, param("region"), title]));
+  const [isRestored, setRestored] = useState(dialogDrafts.has(draftKey));
+  const [values, setValues] = useState({ ...initial, ...dialogDrafts.get(draftKey) });
   const [progress, setProgress] = useState("");
   const [error, setError] = useState("");
+  const attempt = useRef();
   const name = typed?.(values);
   const all = name ? [...fields, { name: "confirmation", label: `Type ${name} to confirm` }] : fields;
-  const isBlocked = Boolean(progress) || (Boolean(name) && values.confirmation !== name);
+  const isBlocked = Boolean(progress || app.rejected) || (Boolean(name) && values.confirmation !== name);
+
+  function change(field, value) {
+    if (field !== "confirmation") dialogDrafts.set(draftKey, { ...dialogDrafts.get(draftKey), [field]: value });
+    setValues((old) => ({ ...old, [field]: value }));
+  }
+
+  function discard() {
+    dialogDrafts.delete(draftKey);
+    setValues(initial);
+    setRestored(false);
+  }
+
+  function fail(message) {
+    setError(message);
+    setProgress("");
+  }
 
   async function submit(event) {
     event.preventDefault();
     if (isBlocked) return;
+    attempt.current = new AbortController();
+    const { signal } = attempt.current;
+    const report = (text) => {
+      signal.throwIfAborted(); // an action with several steps takes no further step
+      setProgress(text);
+    };
     setError("");
-    setProgress("Working…");
+    report("Working…");
     try {
-      const message = await run(values, setProgress);
-      closeModal();
+      const message = await run(values, report);
+      dialogDrafts.delete(draftKey);
+      if (app.dialog === spec) closeModal();
       notify(message);
     } catch (failure) {
-      setError(isConflict(failure) && subject ? conflict(subject) : failure.message);
-      setProgress("");
+      const kept = dialogDrafts.has(draftKey) ? KEPT : "";
+      if (!signal.aborted) fail(isConflict(failure) && subject ? conflict(subject) + kept : failure.message);
     }
     refresh();
   }
 
+  function abandon() {
+    attempt.current.abort();
+    abandonWrites();
+    fail(ABANDONED);
+  }
+
+  function cancel() {
+    if (!error) dialogDrafts.delete(draftKey);
+    closeModal();
+  }
+
+  const alert = app.rejected ? REJECTED : error;
   return html`<${Modal} label=${title} isLocked=${Boolean(progress)} onClose=${() => app.dialog === spec && update({ dialog: null })}>
     <form onSubmit=${submit}>
       <h2>${title}</h2>
-      ${all.map((field) => html`<${Field} key=${field.name} field=${field} value=${values[field.name] ?? ""} onChange=${(value) => setValues((old) => ({ ...old, [field.name]: value }))} />`)}
+      ${isRestored && html`<p class="callout warn">This is what you typed before. <button type="button" onClick=${discard}>Discard it</button></p>`}
+      ${all.map((field) => html`<${Field} key=${field.name} field=${field} value=${values[field.name] ?? ""} onChange=${(value) => change(field.name, value)} />`)}
       <p class="effect">${typeof effect === "function" ? effect(values) : effect}</p>
       ${details}
-      ${error && html`<p class="callout bad" role="alert">${error}</p>`}
+      ${alert && html`<p class="callout bad" role="alert">${alert}</p>`}
       <div class="actions">
         <span class="muted" role="status">${progress}</span>
-        <button type="button" disabled=${Boolean(progress)} onClick=${closeModal}>Cancel</button>
+        <button type="button" onClick=${progress ? abandon : cancel}>${progress ? "Stop waiting" : "Cancel"}</button>
         <button type="submit" class=${danger ? "danger" : "primary"} aria-disabled=${isBlocked ? "true" : undefined}>${label}</button>
       </div>
     </form>

@@ -1,6 +1,6 @@
 // The paged list of allocations.
 import { lacks, useApi } from "../lib/api.js";
-import { ago, allocLink, encode, jobLink, nodeLink } from "../lib/format.js";
+import { ago, allocLink, encode, jobLink, mib, nodeLink } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { rounded } from "../lib/messages.js";
 import { href } from "../lib/state.js";
@@ -24,6 +24,7 @@ export function AllocationList({ namespace, job, node }) {
     Version: (row) => html`v${row.JobVersion} ${row.Canary && chip("canary")}`,
     Status: (row) => chip(row.Status),
     Node: !node && ((row) => nodeLink(row.NodeID, row.NodeName)),
+    Memory: (row) => html`<span class="nowrap">${mib(row.MemoryMB)}</span>`,
     "Last event": (row) => html`<span class="cause">${rounded(row.Cause)}</span>`,
     Modified: (row) => ago(row.ModifyTime),
     Output: logLink,

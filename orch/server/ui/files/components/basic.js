@@ -60,12 +60,13 @@ export function Counts({ counts, empty = "none", linkTo, isProgress }) {
   const parts = Object.entries(counts).filter(([, value]) => value > 0);
   if (!isProgress) parts.sort(([, a], [, b]) => b - a);
   if (!parts.length) return html`<span class="muted">${empty}</span>`;
+  const tone = (status) => (isProgress && status === "queued" ? "done" : toneOf(status));
   const total = sum(parts.map(([, value]) => value));
   return html`<div class="gauge ${isProgress ? "progress" : ""}">
-    <div class="bar">${parts.map(([status, value]) => html`<span class=${toneOf(status)} style=${{ flexGrow: value / total }} />`)}</div>
+    <div class="bar">${parts.map(([status, value]) => html`<span class=${tone(status)} style=${{ flexGrow: value / total }} />`)}</div>
     <ul class="legend">${parts.map(
       ([status, value]) => html`<li>
-      <i class="swatch ${toneOf(status)}" />${linkTo ? html`<a href=${linkTo(status)}>${number(value)} ${status}</a>` : `${number(value)} ${status}`}
+      <i class="swatch ${tone(status)}" />${linkTo ? html`<a href=${linkTo(status)}>${number(value)} ${status}</a>` : `${number(value)} ${status}`}
     </li>`,
     )}</ul>
   </div>`;

@@ -1,16 +1,37 @@
 // The difference between two job versions, and the allocation changes of a plan.
-import { count, number, sum } from "../lib/format.js";
+import { count, duration, number, sum } from "../lib/format.js";
 import { html } from "../lib/html.js";
+import { changedLines } from "../lib/lines.js";
 import { Code } from "./basic.js";
 
 const MARKS = { Added: ["+", "ok"], Deleted: ["-", "bad"], Edited: ["~", "warn"] };
+
+const UNCHANGED = [" ", "muted"];
+
+/** The fields of the job schema that are durations in ns. A test compares these names with the schema. */
+const DURATIONS = `ConnectTimeout Delay Grace HealthTimeout HealthyDeadline IdleTimeout Interval KeepWarm KillTimeout
+  LostAfter MaxClientDisconnect MaxDelay MaxRunDuration MinHealthyTime MinRunDuration ProgressDeadline ShutdownDelay Splay
+  Stagger StallTimeout StartTimeout StopAfterClientDisconnect StopOnClientAfter TTL Timeout VaultGrace`.split(/\s+/);
+/** Names that are durations only in one block. A diff calls a template's `wait` block Template. */
+const DURATIONS_IN = { Template: ["Min", "Max"], IdleGPU: ["After"] };
+
+function shown(block, field, text) {
+  const isDuration = DURATIONS.includes(field.Name) || DURATIONS_IN[block.Name]?.includes(field.Name);
+  if (!isDuration || block.Name === "Config" || !/^\d+$/.test(text)) return JSON.stringify(text);
+  return text % 1e9 ? `${text / 1e6}ms` : duration(text / 1e9, 4);
+}
 
 function* lines(block, title, depth) {
   if (!MARKS[block.Type]) return;
   const notes = (item) => (item.Annotations?.length ? `  (${item.Annotations.join(", ")})` : "");
   yield [block.Type, depth, title + notes(block)];
   for (const field of block.Fields ?? []) {
-    const [before, after] = [JSON.stringify(field.Old), JSON.stringify(field.New)];
+    if (MARKS[field.Type] && `${field.Old}${field.New}`.includes("\n")) {
+      yield [field.Type, depth + 1, `${field.Name}:${notes(field)}`];
+      for (const [type, line] of changedLines(field.Old, field.New)) yield [type, depth + 2, line];
+      continue;
+    }
+    const [before, after] = [shown(block, field, field.Old), shown(block, field, field.New)];
     const change = { Added: after, Deleted: before, Edited: `${before} → ${after}` }[field.Type];
     if (change) yield [field.Type, depth + 1, `${field.Name}: ${change}${notes(field)}`];
   }
@@ -23,7 +44,10 @@ export function Diff({ diff }) {
   const all = [...lines(diff, `job "${diff.ID}"`, 0)];
   if (!all.length) return html`<p class="muted">The job definition does not change.</p>`;
   return html`<${Code} label="Changes">
-    ${all.map(([type, depth, text]) => html`<div class=${MARKS[type][1]}>${`${"  ".repeat(depth)}${MARKS[type][0]} ${text}`}</div>`)}
+    ${all.map(([type, depth, text]) => {
+      const [mark, tone] = MARKS[type] ?? UNCHANGED;
+      return html`<div class=${tone}>${`${"  ".repeat(depth)}${mark} ${text}`}</div>`;
+    })}
   <//>`;
 }
 

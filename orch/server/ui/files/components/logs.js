@@ -29,7 +29,7 @@ export function parseLine(raw, rank) {
     }
     spans.push(html`<span class=${colour}>${pieces[at + 2]}</span>`);
   }
-  return { text: line.replace(ESCAPE, "").toLowerCase(), element: html`<div key=${lineCount++}>${spans}</div>` };
+  return { text: whole.replace(ESCAPE, "").toLowerCase(), element: html`<div key=${lineCount++}>${spans}</div>` };
 }
 
 /** A function that takes the next text of a stream, and returns the lines that it completes and the unfinished line. */
@@ -51,18 +51,18 @@ function useLog(url, isLive) {
     const stop = new AbortController();
     const show = (change) => stop.signal.aborted || setLog(change);
     async function follow() {
-      const reader = (await send("GET", url, { signal: stop.signal })).body
-        .pipeThrough(new TextDecoderStream())
-        .getReader();
-      let [lines, partial, timer] = [[], "", 0];
+      const reader = (await send("GET", url, { signal: stop.signal })).body.getReader();
+      const decoder = new TextDecoder();
+      let [lines, partial, timer, size] = [[], "", 0, 0];
       const split = lineSplitter();
       const draw = () => {
         timer = 0;
-        show({ lines: partial ? [...lines, parseLine(partial)] : lines, isOpen: true });
+        show({ lines: partial ? [...lines, parseLine(partial)] : lines, isOpen: true, isTail: size >= TAIL_BYTES });
       };
       timer = setTimeout(draw, REDRAW_MS);
       for (let chunk; !(chunk = await reader.read()).done; ) {
-        const [parts, rest] = split(chunk.value);
+        size += chunk.value.length;
+        const [parts, rest] = split(decoder.decode(chunk.value, { stream: true }));
         partial = rest;
         lines = [...lines, ...parts.slice(-MAX_LINES).map((part) => parseLine(part))].slice(-MAX_LINES);
         timer ||= setTimeout(draw, REDRAW_MS);
@@ -117,7 +117,7 @@ export function LogView({ log, label, empty, onSave, children }) {
       <input type="search" name="find" aria-label="Find in the log" placeholder="Find in the log" value=${find} onInput=${(event) => setFind(event.target.value)} />
       <label class="check"><input type="checkbox" checked=${wraps} onChange=${() => setWraps(!wraps)} /> Wrap</label>
       ${onSave && html`<button onClick=${onSave}>Download</button>`}
-      ${log.lines.length >= MAX_LINES && html`<span class="muted">Showing the last ${number(MAX_LINES)} lines</span>`}
+      ${(log.isTail || log.lines.length >= MAX_LINES) && html`<span class="muted">Showing the last ${number(log.lines.length)} lines</span>`}
     </div>
     ${log.error && html`<p class="callout bad" role="alert">${log.error}</p>`}
     <pre class="code log ${wraps ? "wrap" : ""}" ref=${element} onScroll=${onScroll} tabindex="0" role="group" aria-label=${label}>

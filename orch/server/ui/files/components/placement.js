@@ -4,6 +4,8 @@ import { html } from "../lib/html.js";
 import { rounded, withoutHolders } from "../lib/messages.js";
 import { Table } from "./basic.js";
 
+const MAX_REASONS = 3;
+
 const losses = (counts) => Object.entries(counts ?? {}).sort(([, a], [, b]) => b - a);
 
 const quotaText = (text) => rounded(text.startsWith("quota") ? text : `quota: ${text}`);
@@ -23,7 +25,9 @@ export function placementSummary(failed) {
       ? []
       : ["no eligible node in its node pool and datacenters"]),
   ]);
-  return [...new Set(reasons)].slice(0, 3).join("; ");
+  const distinct = [...new Set(reasons)];
+  const more = distinct.length > MAX_REASONS ? [`and ${distinct.length - MAX_REASONS} more`] : [];
+  return [...distinct.slice(0, MAX_REASONS), ...more].join("; ");
 }
 
 function Funnel({ metric, clusterSize }) {
@@ -75,7 +79,7 @@ export function Placement({ failed, explanations, listsHolders }) {
           "On nodes such as": found.Remedies?.some(examples) && examples,
         }} />
         <h4>Why nodes are excluded</h4>
-        <${Table} label="Excluded nodes for ${group}" rows=${(found.Obstacles ?? []).slice(0, 12)} empty="No node is excluded." columns=${{
+        <${Table} label="Excluded nodes for ${group}" rows=${found.Obstacles ?? []} empty="No node is excluded." columns=${{
           Reason: (row) => row.Obstacles.map(edited).join("; "),
           Nodes: (row) => number(row.Count),
           Examples: examples,

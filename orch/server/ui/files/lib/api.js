@@ -6,6 +6,7 @@ import { app, param, update, withParams } from "./state.js";
 import { token } from "./token.js";
 
 const TIMEOUT_MS = 30000;
+const WRITE_TIMEOUT_MS = 120000;
 const SESSION_WAIT_MS = 6000; // a server that hangs is noticed after twice this time
 const RETRY_MS = 1000;
 const MIN_PAUSE_MS = 400;
@@ -77,8 +78,18 @@ export async function get(path, params, options = {}) {
   return json(await send("GET", apiUrl(path, params), { ...options, signal: limited(options.signal) }));
 }
 
-export const put = async (path, params, body) => json(await send("PUT", apiUrl(path, params), { body }));
-export const remove = async (path, params) => json(await send("DELETE", apiUrl(path, params)));
+let writing = new AbortController();
+
+/** Stop waiting for the responses to all writes. The server may still apply them. */
+export function abandonWrites() {
+  writing.abort();
+  writing = new AbortController();
+}
+
+const write = async (method, path, params, body) =>
+  json(await send(method, apiUrl(path, params), { body, signal: limited(writing.signal, WRITE_TIMEOUT_MS) }));
+export const put = (path, params, body) => write("PUT", path, params, body);
+export const remove = (path, params) => write("DELETE", path, params);
 
 let change = Promise.withResolvers();
 
@@ -139,7 +150,7 @@ let watching = new AbortController();
 export async function watchSession() {
   watching.abort();
   const { signal } = (watching = new AbortController());
-  update({ session: null, rejected: "", staleSince: 0, dialog: null });
+  update({ session: null, rejected: "", rejectedAccessor: "", staleSince: 0, dialog: null });
   for (let index = ""; !signal.aborted; await visible()) {
     try {
       const url = apiUrl("ui/session", index && { index, wait: `${SESSION_WAIT_MS}ms` });
@@ -158,7 +169,9 @@ export async function watchSession() {
       await sleep(MIN_PAUSE_MS);
     } catch (error) {
       if (signal.aborted) return;
-      if (error.status === 403) return update({ session: null, rejected: error.message, dialog: null });
+      // An open dialog stays, so that the user can copy what it has.
+      const rejectedAccessor = app.session?.Token?.AccessorID ?? "";
+      if (error.status === 403) return update({ session: null, rejected: error.message, rejectedAccessor });
       index = "";
       update({ staleSince: app.staleSince || Date.now(), staleReason: error.message });
       await sleep(RETRY_MS);

@@ -1,4 +1,4 @@
-// The editor's unsubmitted text. A draft lasts until it is run or discarded, the user signs out, or the tab closes.
+// Unsubmitted text. A draft lasts until it is submitted or discarded, the user signs out, or the tab closes.
 import { app, param } from "./state.js";
 
 const PREFIX = "orch.draft ";
@@ -12,6 +12,18 @@ export const dropDrafts = () =>
   Object.keys(sessionStorage)
     .filter((key) => key.startsWith(PREFIX))
     .forEach(dropDraft);
+
+/** The editor's drafts of one token, as `[job ID, draft]`. The ID is null for a new job. */
+export function draftsOf(accessor) {
+  const keys = Object.keys(sessionStorage).filter((key) => key.startsWith(PREFIX));
+  return keys.flatMap((key) => {
+    const [owner, , , id] = JSON.parse(key.slice(PREFIX.length));
+    return owner === accessor ? [[id, loadDraft(key)]] : [];
+  });
+}
+
+/** What was typed into dialogs, by page and title. These values may be secrets, so they stay in memory. */
+export const dialogDrafts = new Map();
 
 /** Returns whether the browser had room for the draft. */
 export function saveDraft(key, draft) {

@@ -23,6 +23,17 @@ export const rounded = (text) =>
     .replace(OVER_QUOTA, overQuota)
     .replace(/ needed > ([\d.]+) limit\)/g, " needed, limit $1)");
 
+/** A job's cause. That of a failure may be a program's exception, whose numbers must stay as they are. */
+export const shownCause = (cause, { Status }) => (["queued", "cannot fit"].includes(Status) ? rounded(cause) : cause);
+
+/** A task's event. The server stores Nomad's text, which has a field's name for a time limit and only numbers for an exit. */
+export function eventText({ Type, DisplayMessage, Details, ExitCode, Signal, Message }) {
+  if (Type !== "Terminated") return rounded(DisplayMessage).replace("max_run_duration", "time limit");
+  if (Details?.oom_killed === "true") return "ran out of memory";
+  if (Signal) return `was killed by signal ${Signal}`;
+  return `exited with code ${ExitCode ?? 0}${Message ? `: ${Message}` : ""}`;
+}
+
 /** A scheduler names only the holders in the job's own namespace. The Placement tab lists all that the token may read. */
 export const withoutHolders = (text) =>
   text.replace(

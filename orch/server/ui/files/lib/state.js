@@ -4,6 +4,7 @@ export const app = {
   url: new URL(location.href),
   session: null, // the response of /v1/ui/session
   rejected: "", // why the server rejects the token
+  rejectedAccessor: "", // of a token that was valid in this tab before
   staleSince: 0, // when the connection was lost
   staleReason: "",
   clockOffset: 0, // the server's clock minus the browser's, in ms

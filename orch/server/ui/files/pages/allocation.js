@@ -20,7 +20,7 @@ import { Log } from "../components/logs.js";
 import { lacks, listedNamespace, put, useApi } from "../lib/api.js";
 import { ago, allocLink, count, encode, jobLink, millis, nodeLink, short, sum } from "../lib/format.js";
 import { html, useState } from "../lib/html.js";
-import { rounded } from "../lib/messages.js";
+import { eventText, rounded } from "../lib/messages.js";
 import { app, go, href, param, setParams } from "../lib/state.js";
 import { Files } from "./files.js";
 import { useIsCollected } from "./job-history.js";
@@ -133,7 +133,7 @@ function Timeline({ alloc }) {
       .sort((a, b) => b.Time - a.Time)
       .map(
         (event) =>
-          html`<li class=${tone(event)}>${ago(event.Time)} <b>${event.Type}</b> <span>${event.task}: ${rounded(event.DisplayMessage)}</span></li>`,
+          html`<li class=${tone(event)}>${ago(event.Time)} <b>${event.Type}</b> <span>${event.task}: ${eventText(event)}</span></li>`,
       )}
   </ol>`;
 }
@@ -199,7 +199,7 @@ export function Allocation({ id, task, tab, path }) {
         ),
         Replaces: allocLink(alloc.PreviousAllocation),
         "Replaced by": allocLink(alloc.NextAllocation),
-        Termination: alloc.Termination?.Reason,
+        Termination: alloc.Termination?.Reason.replace("oom", "out of memory").replaceAll("_", " "),
         ID: html`<span class="id">${id}</span>`,
       }} />
       <${Tabs} label="Allocation" tabs=${tabs} current=${current} />

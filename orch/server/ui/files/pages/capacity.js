@@ -90,6 +90,12 @@ function mostFree(nodes) {
   return `${cores(free(node, "Cores"))}, ${mib(free(node, "Memory"))}, ${count(free(node, "GPUs"), "GPU")}`;
 }
 
+function highlighted({ JobNamespaces, JobNodes }) {
+  const [job] = splitName(param("job"));
+  if (!JobNamespaces.length) return `This token sees no job ${param("job")}.`;
+  return `${job} runs on ${count(JobNodes.length, "node")}, in namespace ${JobNamespaces.join(", ")}.`;
+}
+
 function Maps({ data }) {
   const [selected, setSelected] = useState("");
   const grouping = param("group") in GROUPINGS ? param("group") : "";
@@ -137,7 +143,7 @@ function Maps({ data }) {
       }
       </div>
     </div>
-    ${marked && html`<p role="status">${param("job")} runs on ${count(marked.size, "node")}.</p>`}
+    ${marked && html`<p role="status">${highlighted(data)}</p>`}
     ${groups.slice(0, MAX_MAPS).map(
       ([name, members]) => html`<section key=${name}>
       <h2>${name} <span class="muted">${count(members.length, "node")}</span></h2>
@@ -149,7 +155,7 @@ function Maps({ data }) {
 
 export function Capacity() {
   const denied = lacksLevel("node:read");
-  const [job, namespace] = splitName(param("job"));
+  const [job, namespace] = splitName(param("job"), "*");
   const map = useApi(!denied && "ui/capacity", { job, namespace }, { keep: true });
   return html`
     <${Header} title="Capacity" />

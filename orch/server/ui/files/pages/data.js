@@ -1,5 +1,6 @@
 // Named data sets and models: the names, the versions of a name, and a version's lineage.
 import { Facts, Header, Load, NamespaceSelect, Pager, Table } from "../components/basic.js";
+import { DownloadButton } from "../components/download.js";
 import { Graph } from "../components/graph.js";
 import { listedNamespace, useApi } from "../lib/api.js";
 import { ago, bytes, encode, jobHref, jobLink, number, shortCommit } from "../lib/format.js";
@@ -7,6 +8,7 @@ import { html } from "../lib/html.js";
 import { href, param } from "../lib/state.js";
 
 const POLL = { every: 5000 };
+const MAX_RELATED = 50; // in each direction, as the server has it
 const EMPTY = "There is no named data. Add some with orch data put, or with orch run -publish.";
 
 /** `ref` is as the namespace `reader` writes it. */
@@ -45,9 +47,14 @@ function outsider(id, reader) {
   return { id, name: job, after: [], detail: `output ${output}`, title: id, tone: "done", href: jobHref(job, reader) };
 }
 
-function Lineage({ version, reader }) {
+/** `owner` is the namespace of the version. No other namespace sees what the version was made from. */
+function Lineage({ version, reader, owner }) {
   const related = useApi(`data/lineage/${encode(version.Ref)}`, { namespace: reader }, POLL).data;
   if (!related) return null;
+  const isShared = owner !== reader;
+  const alone = isShared
+    ? `No version of namespace ${reader} was made from this version.`
+    : "This version has no inputs, and no version was made from it.";
   const nodes = related.map(({ Ref, Size, JobID, Inputs }) => ({
     id: Ref,
     after: Inputs,
@@ -59,10 +66,12 @@ function Lineage({ version, reader }) {
   const others = new Set(related.flatMap((one) => one.Inputs).filter((id) => !related.some((one) => one.Ref === id)));
   nodes.push(...[...others].map((id) => outsider(id, reader)));
   return html`<h2>Lineage of ${version.Ref}</h2>
+    ${isShared && html`<p class="muted">This version's inputs and its run are hidden: only namespace ${owner} may see them.</p>`}
+    ${related.length > MAX_RELATED && html`<p class="muted">At most the nearest ${MAX_RELATED} versions in each direction are shown.</p>`}
     ${
       nodes.length > 1
         ? html`<${Graph} label="Lineage" nodes=${nodes} current=${version.Ref} />`
-        : html`<p class="empty">This version has no inputs, and no version was made from it.</p>`
+        : html`<p class="empty">${alone}</p>`
     }`;
 }
 
@@ -73,7 +82,8 @@ function Files({ version, reader }) {
     <${Load} from=${files}>${(page) => html`
       <${Table} label="Files" rows=${page.Items} rowKey=${(row) => row.Name} columns=${{
         Path: (row) => row.Name,
-        Size: (row) => (row.IsLink ? "link" : bytes(row.Size)),
+        Size: (row) => (row.IsLink ? "" : bytes(row.Size)),
+        Action: (row) => html`<${DownloadButton} tree=${{ namespace: reader, data: version.Ref }} file=${row} />`,
       }} />
       <${Pager} page=${page} />`}
     <//>`;
@@ -97,7 +107,7 @@ function Version({ name, wanted, reader }) {
     "In use by": version.Users.join(", "),
     "Shared with": name.SharedWith.join(", "),
   };
-  return html`${warningsOf(version.Warnings)}<${Facts} facts=${facts} /><${Lineage} version=${version} reader=${reader} />`;
+  return html`${warningsOf(version.Warnings)}<${Facts} facts=${facts} /><${Lineage} version=${version} reader=${reader} owner=${name.Namespace} />`;
 }
 
 const warningsOf = (texts) => texts?.map((text) => html`<p class="callout warn">Warning: ${text}</p>`);
@@ -129,10 +139,15 @@ function JobVersions({ job }) {
     }} />`;
 }
 
-/** The versions that a job reads, and those that it has published. */
-export function JobData({ job }) {
-  return html`${uses(job, "Inputs") && html`<${JobInputs} job=${job} />`}
-    ${uses(job, "Publish") && html`<${JobVersions} job=${job} />`}`;
+/** The versions that a job reads, and those that it has published. A collected job has only its state record's lists. */
+export function JobData({ job, record, isCollected }) {
+  if (!isCollected)
+    return html`${uses(job, "Inputs") && html`<${JobInputs} job=${job} />`}
+      ${uses(job, "Publish") && html`<${JobVersions} job=${job} />`}`;
+  const link = (ref) => (/^job:|:\/\//.test(ref) ? ref : dataLink(ref, job.Namespace));
+  const table = (label, heading, refs) =>
+    refs?.length > 0 && html`<h2>${label}</h2><${Table} label=${label} rows=${refs} columns=${{ [heading]: link }} />`;
+  return html`${table("Inputs", "Input", record.Inputs)}${table("Published", "Version", record.Published)}`;
 }
 
 export function DataName({ reference }) {
@@ -151,7 +166,7 @@ export function DataName({ reference }) {
         Tags: (row) => row.Tags.join(", "),
         Note: (row) => [row.Note?.split("\n")[0], metadata(row)].filter(Boolean).join("; "),
         Run: (row) => row.JobID && jobLink(row.JobID, reader),
-        Inputs: (row) => row.Inputs.join(", "),
+        Inputs: (row) => (found.Namespace === reader ? row.Inputs.join(", ") : html`<span class="muted">hidden</span>`),
         "In use by": (row) => row.Users.join(", "),
       }} />
       ${versionOf(found, wanted) && html`<${Files} key=${versionOf(found, wanted).Ref} version=${versionOf(found, wanted)} reader=${reader} />`}`}

@@ -7,7 +7,9 @@ import { href, notify } from "../lib/state.js";
 
 const PREVIEW_BYTES = 64 * 1024;
 
-function Preview({ alloc, path, size }) {
+/** Each new `stat` reads the content again, because a file can change and keep its size and its time. */
+function Preview({ alloc, path, stat }) {
+  const size = stat.Size;
   const [isTail, setTail] = useState(false);
   const [preview, setPreview] = useState({});
   const offset = isTail ? Math.max(0, size - PREVIEW_BYTES) : 0;
@@ -19,7 +21,7 @@ function Preview({ alloc, path, size }) {
         (data) => setPreview({ data }),
         (error) => setPreview({ error }),
       );
-  }, [offset, size]);
+  }, [offset, stat]);
   const save = () =>
     read("cat")
       .then((response) => download(response, path.split("/").at(-1)))
@@ -49,9 +51,9 @@ export function Files({ alloc, task, path: inside }) {
   };
   return html`
     <h2>${link([], "Allocation directory")}${parts.map((name, at) => html` / ${link(parts.slice(0, at + 1), name)}`)}</h2>
-    <${Load} from=${stat} denied=${denied}>${({ IsDir, Size }) =>
+    <${Load} from=${stat} denied=${denied}>${({ IsDir }) =>
       IsDir
         ? html`<${Load} from=${list}>${(files) => html`<${Table} label="Files" rows=${files ?? []} rowKey=${(file) => file.Name} columns=${columns} empty="The directory is empty." />`}<//>`
-        : html`<${Preview} alloc=${alloc} path=${path} size=${Size} />`}
+        : html`<${Preview} alloc=${alloc} path=${path} stat=${stat.data} />`}
     <//>`;
 }

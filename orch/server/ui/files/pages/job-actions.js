@@ -5,7 +5,6 @@ import { get, isConflict, lacks, put, remove, sleep } from "../lib/api.js";
 import { count, encode, jobHref, number, sum, toBase64 } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { go, href } from "../lib/state.js";
-import { callingKindOf } from "./job-work.js";
 
 const RESTART_TIMEOUT_MS = 120000;
 
@@ -39,11 +38,18 @@ function Stop({ job, health }) {
 }
 
 function Purge({ job, health }) {
-  const stored = job.Type.endsWith("batch") ? ", logs, outputs, checkpoints and results" : " and logs";
+  const deleted = [
+    "all its versions",
+    "logs",
+    ...(job.Type.endsWith("batch") ? ["outputs", "checkpoints", "results"] : []),
+    ...(job.Orch?.Run ? ["uploaded code"] : []),
+    ...(job.Orch?.Run?.OwnsSecrets ? ["secrets"] : []),
+    ...(job.Orch?.Endpoint ? ["endpoint tokens"] : []),
+  ];
   const dialog = () => ({
     title: `Purge ${job.ID}?`,
     subject: subjectOf(job),
-    effect: `This deletes the job with all its versions${stored}, and stops ${footprint(health)}. It cannot be undone.`,
+    effect: `This deletes the job with ${new Intl.ListFormat("en-GB").format(deleted)}, and stops ${footprint(health)}. It cannot be undone.`,
     typed: () => job.ID,
     async run() {
       await remove(pathOf(job), { ...checked(job), purge: "true" });
@@ -208,7 +214,7 @@ export function Revert({ job, version }) {
 export function JobActions({ job, health }) {
   const isOver = job.Stop || (job.Status === "dead" && !isParent(job));
   return html`
-    ${!job.ParentID && !callingKindOf(job) && html`<a class="button" href=${jobHref(job.ID, job.Namespace, "definition", { isEditing: "true" })}>Edit</a>`}
+    ${!job.ParentID && !health.IsRun && html`<a class="button" href=${jobHref(job.ID, job.Namespace, "definition", { isEditing: "true" })}>Edit</a>`}
     ${!job.Stop && isParent(job) && html`<${job.ParameterizedJob && !job.Dispatched ? Dispatch : Launch} job=${job} />`}
     ${job.Stop && html`<${Start} job=${job} />`}
     ${!isOver && health.Nodes > 0 && !job.Orch?.Gang && html`<${Restart} job=${job} />`}

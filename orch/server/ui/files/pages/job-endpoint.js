@@ -7,6 +7,7 @@ import { html } from "../lib/html.js";
 
 const quoted = (word) => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
 const latency = (seconds) => (seconds < 1 ? `${number(seconds * 1000, 1)} ms` : `${number(seconds, 1)} s`);
+const HOUR_NS = 3600e9;
 const whole = (value) => number(value);
 
 function Curl({ endpoint: { Name, Namespace, URLs, Check, NeedsToken, HasClusterCertificate } }) {
@@ -24,29 +25,45 @@ function Curl({ endpoint: { Name, Namespace, URLs, Check, NeedsToken, HasCluster
 
 function Traffic({ endpoint: { Points, Step, Healthy } }) {
   const column = (name) => Points.map((point) => point[name]);
+  const isWholeHour = Points.length * Step >= HOUR_NS;
+  const period = isWholeHour
+    ? "in the last hour"
+    : `since ${new Date(Points[0].Time / 1e6).toLocaleTimeString("en-GB")}`;
   const steps = { times: column("Time"), step: Step };
   const counted = (name) => html`<${StepChart} ...${steps} title=${name} lines=${[column(name)]} unit=${whole} isCount>
-    per ${duration(Step / 1e9)}, ${number(sum(column(name)))} in the last hour
+    per ${duration(Step / 1e9)}, ${number(sum(column(name)))} ${period}
   <//>`;
   const latencies = ["LatencyMedian", "LatencyP99"].map((name) => column(name).map((value) => value || null));
   const last = Points.findLast((point) => point.LatencyMedian);
   return html`<div class="cards charts">
     ${counted("Requests")}
     <${StepChart} ...${steps} title="Latency" lines=${latencies} unit=${latency}>
-      ${last ? `last median ${latency(last.LatencyMedian)}, p99 (dashed) ${latency(last.LatencyP99)}` : "no response in the last hour"}
+      ${last ? `last median ${latency(last.LatencyMedian)}, p99 (dashed) ${latency(last.LatencyP99)}` : `no response ${period}`}
     <//>
     ${counted("Errors")}
     <${StepChart} ...${steps} title="Replicas" lines=${[column("Replicas")]} unit=${whole} isCount>${Healthy ? `${number(Healthy)} healthy` : "none now"}<//>
-  </div>`;
+  </div>
+  ${!isWholeHour && html`<p class="muted">The server counts requests since its last restart, or since the endpoint's creation.</p>`}`;
 }
 
-export function Endpoint({ job }) {
+/** Which release takes the requests, and what has become of a later release. */
+function Releases({ release: { Version, Verdict, ServingVersion, Cause } }) {
+  const revert = ServingVersion > Version ? ", a revert to the last ready release" : "";
+  const waitsFor = Verdict === "pending" && Cause;
+  return html`<${Facts} facts=${{
+    Serving: Number.isInteger(ServingVersion) ? `v${ServingVersion}${revert}` : "no release",
+    "Latest release": html`v${Version} ${chip(Verdict)} ${waitsFor}`,
+  }} />`;
+}
+
+export function Endpoint({ job, release }) {
   const status = useApi(`endpoint/${encode(job.ID)}`, { namespace: job.Namespace }, { every: SAMPLE_MS });
-  return html`<h2>Endpoint</h2><${Load} from=${status}>${(endpoint) => html`
+  return html`<h2>Endpoint</h2>${release && html`<${Releases} release=${release} />`}<${Load} from=${status}>${(
+    endpoint,
+  ) => html`
     ${endpoint.State === "sleeping" && html`<p class="callout">The endpoint is sleeping. The next request starts a replica, and waits until that replica is ready.</p>`}
     ${endpoint.Problems.map((problem) => html`<p class="callout warn">${problem}</p>`)}
     <${Facts} facts=${{
-      State: chip(endpoint.State),
       Replicas: endpoint.Count ? `${number(endpoint.Healthy)} of ${number(endpoint.Count)} healthy` : "none",
       Range: `${number(endpoint.MinReplicas)} to ${number(endpoint.MaxReplicas)}`,
       Requests: `${number(endpoint.Open)} open, ${number(endpoint.Waiting)} waiting`,

@@ -1,11 +1,11 @@
 // What the page of a run leads with: its command line, its usage, its time, the end of its log, and its files.
 import { Code, Facts, Load, Table } from "../components/basic.js";
-import { apiUrl, send, useApi } from "../lib/api.js";
+import { DownloadButton, labelOf } from "../components/download.js";
+import { useApi } from "../lib/api.js";
 import {
   ago,
   bytes,
   count,
-  download,
   duration,
   encode,
   jobHref,
@@ -16,14 +16,13 @@ import {
   shortCommit,
 } from "../lib/format.js";
 import { html, useState } from "../lib/html.js";
-import { href, notify } from "../lib/state.js";
+import { href } from "../lib/state.js";
 import { callingKindOf } from "./job-work.js";
 import { runTime } from "./jobs.js";
 
 const POLL_MS = 3000;
 const FINISHED_POLL_MS = 20000;
 const FIRST_FILES = 10;
-const MAX_DOWNLOAD_BYTES = 2 ** 30; // the browser holds the whole file before it saves the file
 
 /** The server's summary of a run. The parameter `status` only makes the page read the summary again at the run's end. */
 export function useRun(job, health) {
@@ -128,24 +127,6 @@ function LogEnd({ job, log }) {
   </section>`;
 }
 
-/** Several items of an array may write one path. */
-const labelOf = (file) => (file.Item === undefined ? file.Name : `${file.Name} (item ${file.Item})`);
-
-function DownloadButton({ job, file }) {
-  const [isLoading, setLoading] = useState(false);
-  if (file.IsLink) return html`<span class="muted">symbolic link</span>`;
-  if (file.Size > MAX_DOWNLOAD_BYTES) return html`<span class="muted">too large for the browser</span>`;
-  const save = () => {
-    setLoading(true);
-    const params = { job: job.ID, namespace: job.Namespace, name: file.Name, item: String(file.Item ?? "") };
-    send("GET", apiUrl("tree/file", params))
-      .then((response) => download(response, file.Name.split("/").at(-1)))
-      .catch((error) => notify(`Cannot download ${file.Name}: ${error.message}`))
-      .finally(() => setLoading(false));
-  };
-  return html`<button onClick=${save} disabled=${isLoading} aria-label="Download ${labelOf(file)}">${isLoading ? "Downloading…" : "Download"}</button>`;
-}
-
 function Outputs({ job, outputs }) {
   const [showsAll, setShowsAll] = useState(false);
   const files = showsAll ? outputs.Files : outputs.Files.slice(0, FIRST_FILES);
@@ -155,8 +136,9 @@ function Outputs({ job, outputs }) {
     <${Table} label="Outputs" kind="outputs" rows=${files} rowKey=${labelOf} columns=${{
       File: labelOf,
       Size: (file) => html`<span class="nowrap">${file.IsLink ? "" : bytes(file.Size)}</span>`,
-      Action: (file) => html`<${DownloadButton} job=${job} file=${file} />`,
+      Action: (file) => html`<${DownloadButton} tree=${{ job: job.ID, namespace: job.Namespace }} file=${file} />`,
     }} />
+    ${files.length < outputs.FileCount && html`<p class="muted">The first ${count(files.length, "file")} of ${number(outputs.FileCount)} are shown.</p>`}
     <p class="wrap">${files.length < outputs.Files.length && html`<button onClick=${() => setShowsAll(true)}>Show ${number(outputs.Files.length)} files</button> `}To download all: <code>orch job outputs ${namespace}${shellArgument(job.ID)}</code></p>
   </section>`;
 }

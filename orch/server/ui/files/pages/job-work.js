@@ -2,7 +2,7 @@
 import { logLink } from "../components/allocations.js";
 import { Code, Counts, Facts, Load, Table, chip } from "../components/basic.js";
 import { useApi } from "../lib/api.js";
-import { allocLink, count, duration, jobHref, millis, nodeLink, now, number, sum } from "../lib/format.js";
+import { allocLink, count, duration, jobHref, nodeLink, now, number, sum } from "../lib/format.js";
 import { html, useState } from "../lib/html.js";
 import { rounded } from "../lib/messages.js";
 
@@ -42,15 +42,14 @@ function perTime(perSecond) {
   return `${number(perSecond * seconds, perSecond * seconds < 10 ? 1 : 0)} per ${unit}`;
 }
 
-/** The average since the start, and the rate while the page was open. A retry keeps its earlier results, so it has no average. */
+/** The average while the job had workers, and the rate while the page was open. A retry keeps its earlier results, so it has no average. */
 function Rate({ job, health, finished }) {
   const [samples] = useState([]);
   const isOver = job.Status === "dead";
   samples.push([now(), finished]);
   while (samples[0][0] < now() - RATE_WINDOW_MS) samples.shift();
   const [span, gained] = [now() - samples[0][0], finished - samples[0][1]];
-  const elapsed = (millis(health.EndTime) || now()) - millis(health.StartTime);
-  const average = health.StartTime > 0 && elapsed > 0 && !callingKindOf(job).Round && (1000 * finished) / elapsed;
+  const average = health.BusyTime > 0 && !callingKindOf(job).Round && (1e9 * finished) / health.BusyTime;
   const recent = !isOver && span >= MIN_RATE_WINDOW_MS && gained > 0 && (1000 * gained) / span;
   const left = callsOf(job) - finished;
   return html`<${Facts} facts=${{
@@ -68,6 +67,10 @@ export function itemCounts({ Succeeded: successful = 0, Failed: failed = 0, Clai
   return { successful, failed, "in progress": running, [isOver ? "unfinished" : "queued"]: rest };
 }
 
+/** A failed item has ended too. */
+export const endedText = (succeeded, failed, total) =>
+  `${number(succeeded + failed)} of ${number(total)} ended${failed > 0 ? `, ${number(failed)} failed` : ""}`;
+
 export function Calls({ job, health, isCollected, failures }) {
   const collected = isCollected ? "true" : "";
   const isOver = job.Status === "dead";
@@ -77,7 +80,7 @@ export function Calls({ job, health, isCollected, failures }) {
     <${Load} from=${counts}>${({ IsLogged, Succeeded: done = 0, Failed: failed = 0, Trouble }) => {
       if (!IsLogged) return html`<p class="muted">No worker has reported progress.</p>`;
       return html`
-        <p class="figure">${number(done)} of ${number(callsOf(job))} done${failed > 0 && `, ${number(failed)} failed`}</p>
+        <p class="figure">${endedText(done, failed, callsOf(job))}</p>
         <${Counts} isProgress counts=${itemCounts(counts.data, callsOf(job), isOver)} />
         <${Rate} job=${job} health=${health} finished=${done + failed} />
         ${Trouble && html`<p class="callout bad">${Trouble}</p>`}

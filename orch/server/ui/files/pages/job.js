@@ -22,7 +22,7 @@ import {
   sum,
 } from "../lib/format.js";
 import { html } from "../lib/html.js";
-import { rounded } from "../lib/messages.js";
+import { shownCause } from "../lib/messages.js";
 import { href, param } from "../lib/state.js";
 import { JobData } from "./data.js";
 import { Deployment, Deployments } from "./deployments.js";
@@ -36,8 +36,10 @@ import { Pipeline } from "./job-pipeline.js";
 import { RunDetails, RunHead, useRun } from "./job-run.js";
 import { Calls, Gang, callsOf } from "./job-work.js";
 import { JobList, runTime } from "./jobs.js";
-import { evidence, isAboutDeployment, useException } from "./overview.js";
+import { evidence, isAboutDeployment } from "./overview.js";
 import { Waiting } from "./queue.js";
+
+const MAX_EVALUATIONS = 100;
 
 function resources(group) {
   const total = (read) => sum(group.Tasks.map((task) => read(task.Resources) ?? 0));
@@ -53,10 +55,22 @@ function resources(group) {
   return [cpu, mib(total((one) => one.MemoryMB)), ...devices].join(", ");
 }
 
-function Summary({ job, health, isCollected }) {
-  const { cause, link, tone = toneOf(health.Status) } = evidence(health);
+/** The cause of the job's state, with the task at fault and the jobs that hold what this job needs. */
+function Cause({ health, record }) {
+  const { cause, link } = evidence(health);
+  if (!cause) return null;
+  const { Fault, Holders, Release } = record;
+  const tone = Release?.Verdict === "failed" ? "bad" : toneOf(health.Status);
+  const text = shownCause(cause, health);
+  return html`<p class="callout ${tone}">
+    ${tone === "bad" && health.Status !== "cannot fit" ? html`<b class="exception">${text}</b>` : text} ${link}
+    ${Fault?.Task && !health.IsRun && tone === "bad" && html` (task ${Fault.Task} of ${allocLink(Fault.AllocID)})`}
+    ${Holders?.map((holder) => html` ${jobLink(holder.ID, holder.Namespace)}`)}
+  </p>`;
+}
+
+function Summary({ job, health, record, isCollected }) {
   const run = useRun(job, health);
-  const exception = useException(health);
   const hasCalls = callsOf(job) > 0 && !job.Orch?.Gang && isCollected !== undefined;
   const isDeploying = health.Deployment && !["successful", "cancelled"].includes(health.Deployment.Status) && !job.Stop;
   const isScalable =
@@ -68,9 +82,9 @@ function Summary({ job, health, isCollected }) {
     !(job.Type === "batch" && job.Status === "dead");
   return html`
     ${health.IsRun && html`<${RunHead} job=${job} health=${health} run=${run} />`}
-    ${cause && !(isDeploying && isAboutDeployment(health)) && html`<p class="callout ${tone}">${exception ? html`<b class="exception">${exception}</b>` : rounded(cause)} ${link}</p>`}
+    ${(record.Cause || !(isDeploying && isAboutDeployment(health))) && html`<${Cause} health=${health} record=${record} />`}
     ${hasCalls && html`<${Calls} key="${job.Version} ${isCollected}" job=${job} health=${health} isCollected=${isCollected} failures=${run.data?.Calls} />`}
-    ${job.Orch?.Endpoint ? html`<${Endpoint} job=${job} />` : health.IsRun && html`<${RunDetails} job=${job} run=${run} />`}
+    ${job.Orch?.Endpoint ? html`<${Endpoint} job=${job} release=${record.Release} />` : health.IsRun && html`<${RunDetails} job=${job} run=${run} />`}
     ${(health.IsRun || job.Orch?.Endpoint) && html`<h2>Job</h2>`}
     <${Facts} facts=${{
       Type: job.Type,
@@ -78,20 +92,20 @@ function Summary({ job, health, isCollected }) {
       GPUs: health.GPUs > 0 && number(health.GPUs, 2),
       Duration: !health.IsRun && runTime(health),
       "Time left": health.Deadline > 0 && `about ${duration((millis(health.Deadline) - now()) / 1000)}`,
-      Version: `v${job.Version}`,
+      Version: !record.Release && `v${job.Version}`,
       Priority: job.Priority,
       "Node pool": job.NodePool,
       Datacenters: job.Datacenters?.join(", "),
       Schedule: job.Periodic && (job.Periodic.Spec || job.Periodic.Specs.join(", ")),
       "Next launch": ago(health.NextLaunch),
       Parent: job.ParentID && jobLink(job.ParentID, job.Namespace),
-      Submitted: ago(job.SubmitTime),
+      Submitted: ago(health.SubmitTime),
       Allocations: !isParent(job) && html`<${Counts} counts=${health.Allocations} />`,
     }} />
     ${isDeploying && html`<${Deployment} job=${job} deployment=${health.Deployment} health=${health} />`}
     ${health.Gang && html`<${Gang} job=${job} gang=${health.Gang} />`}
     ${(job.Type.endsWith("batch") || job.Orch?.After?.length > 0) && html`<${Pipeline} job=${job} />`}
-    ${isCollected === false && html`<${JobData} job=${job} />`}
+    ${isCollected !== undefined && html`<${JobData} job=${job} record=${record} isCollected=${isCollected} />`}
     <h2>Task groups</h2>
     <${Table} label="Task groups" rows=${job.TaskGroups} rowKey=${(group) => group.Name} columns=${{
       Group: (group) => group.Name,
@@ -119,7 +133,7 @@ function Versions({ job, health, isCollected }) {
         <h2>Version ${version.Version} ${version.Version === job.Version && chip("starting", "current")} ${version.Stable && chip("complete", "stable")}</h2>
         <div class="actions">
           ${version.VersionTag?.Name} ${ago(version.SubmitTime)}${health.Submitters[version.Version] && ` by ${health.Submitters[version.Version]}`}
-          ${version.Version !== job.Version && !isCollected && html`<${Revert} job=${job} version=${version} />`}
+          ${version.Version !== job.Version && !isCollected && !health.IsRun && html`<${Revert} job=${job} version=${version} />`}
         </div>
       </div>
       ${diffs?.[at] ? html`<${Diff} diff=${diffs[at]} />` : html`<p class="muted">The oldest version that is kept.</p>`}
@@ -128,12 +142,12 @@ function Versions({ job, health, isCollected }) {
   <//>`;
 }
 
-function Definition({ job }) {
+function Definition({ job, health }) {
   const source = useApi("ui/source", { job: job.ID, namespace: job.Namespace }, { once: param("isEditing") !== "" });
   return html`<${Load} from=${source}>${(data) => html`
     ${data.Generated && html`<p class="muted">This version has no stored job file. The file below is generated from its definition.</p>`}
     ${
-      param("isEditing")
+      param("isEditing") && !health.IsRun
         ? html`<${Editor} job=${job} source=${data} />`
         : html`<${Code} label="Job file">${coloured(data.Source)}<//>
           <details><summary>Full definition as JSON</summary><${Code} label="Job definition">${coloured(JSON.stringify(job, null, 2))}<//></details>`
@@ -155,7 +169,10 @@ function Services({ job, health }) {
 }
 
 const Evaluations = ({ job }) =>
-  html`<${Load} from=${usePart(job, "evaluations")}>${(rows) => html`<${EvaluationTable} rows=${rows.slice(0, 100)} />`}<//>`;
+  html`<${Load} from=${usePart(job, "evaluations")}>${(
+    rows,
+  ) => html`<${EvaluationTable} rows=${rows.slice(0, MAX_EVALUATIONS)} />
+    ${rows.length > MAX_EVALUATIONS && html`<p class="muted">The newest ${MAX_EVALUATIONS} of ${number(rows.length)} evaluations are shown.</p>`}`}<//>`;
 
 const hasServices = (job) =>
   job.TaskGroups.some((group) => [group, ...group.Tasks].some((one) => one.Services?.length));
@@ -181,7 +198,9 @@ export function Job({ name, tab }) {
   const denied = lacks(namespace, "read-job");
   const summary = useApi(!denied && "ui/job", { job: id, namespace });
   const definition = useApi(summary.data && `job/${encode(id)}`, { namespace });
-  const [health, job] = [summary.data, definition.data];
+  const state = useApi(summary.data && `state/job/${encode(id)}`, { namespace });
+  const [record, job] = [state.data, definition.data];
+  const health = record && summary.data && { ...summary.data, Status: record.State, Cause: record.Cause };
   const isFinished = job?.Status === "dead" && job.Type.endsWith("batch");
   const isCollected = useIsCollected(job?.ID, namespace, isFinished);
   const [current, Content] = (Object.hasOwn(TABS, tab ?? param("view")) && TABS[tab ?? param("view")]) || TABS[""];
@@ -193,11 +212,14 @@ export function Job({ name, tab }) {
   ];
   return html`
     <${Header} title=${id} status=${health?.Status} trail=${html`<a href=${href("jobs")}>Jobs</a> / ${namespace}`}>
-      ${job && isCollected === false && html`<${JobActions} job=${job} health=${health} />`}
+      ${job && health && isCollected === false && html`<${JobActions} job=${job} health=${health} />`}
     <//>
-    <${Load} from=${health ? definition : summary} denied=${denied} missing="Job not found. It may have been purged or garbage-collected.">${() => html`
+    <${Load} from=${[summary, state].find(({ data, error }) => !data || error) ?? definition} denied=${denied} missing="Job not found. It may have been purged or garbage-collected.">${() =>
+      job &&
+      health &&
+      html`
       ${isCollected && html`<p class="callout">From history: this job was garbage-collected, and its record is read-only.</p>`}
       <${Tabs} label="Job" current=${current} tabs=${Object.fromEntries(Object.entries(TABS).map(tabOf))} />
-      <${Content} key=${param("isEditing")} job=${job} health=${health} isCollected=${isCollected} />`}
+      <${Content} key=${param("isEditing")} job=${job} health=${health} record=${record} isCollected=${isCollected} />`}
     <//>`;
 }

@@ -1,4 +1,4 @@
-// The list of jobs.
+// The list of jobs: the current jobs, and those that history has.
 import {
   Counts,
   Header,
@@ -8,16 +8,15 @@ import {
   Search,
   StatusFilter,
   Table,
-  Tabs,
   chip,
   isFiltered,
   listParams,
 } from "../components/basic.js";
 import { lacks, listedNamespace, useApi } from "../lib/api.js";
-import { ago, count, duration, jobLink, millis, now, number, shortCommit } from "../lib/format.js";
+import { ago, count, duration, jobLink, mib, millis, now, number, shortCommit } from "../lib/format.js";
 import { html } from "../lib/html.js";
+import { shownCause } from "../lib/messages.js";
 import { app, href, param, setParams } from "../lib/state.js";
-import { CollectedJobs, NoJobs } from "./job-history.js";
 import { itemCounts } from "./job-work.js";
 
 /** How long a batch job has run; empty before its first allocation. */
@@ -34,30 +33,28 @@ const ITEMS_POLL_MS = 5000;
 /** The items of an array or a map, and the allocations of any other job. */
 function Progress({ job }) {
   const params = { job: job.ID, namespace: job.Namespace };
-  const { data } = useApi(job.ItemCount > 0 && "runs/counts", params, { every: ITEMS_POLL_MS, once: job.EndTime > 0 });
-  if (!data?.IsLogged) return html`<${Counts} counts=${job.Allocations} />`;
+  const isCurrent = job.ItemCount > 0 && !job.IsCollected;
+  const data =
+    useApi(isCurrent && "runs/counts", params, { every: ITEMS_POLL_MS, once: job.EndTime > 0 }).data ?? job.Counts;
+  if (!job.Allocations) return html`<span class="muted">not read yet</span>`;
+  if (!job.ItemCount || !data?.IsLogged) return html`<${Counts} counts=${job.Allocations} />`;
   return html`<${Counts} counts=${itemCounts(data, job.ItemCount, job.EndTime > 0)} /><span class="muted">of ${count(job.ItemCount, "item")}</span>`;
 }
 
-/** Only the leader knows that a kept worker is idle, so the row of such a job asks. */
-function Status({ job }) {
-  const mayIdle = job.KeepsWorker && job.Status === "running";
-  const { data } = useApi(
-    mayIdle && "runs/counts",
-    { job: job.ID, namespace: job.Namespace },
-    { every: ITEMS_POLL_MS },
-  );
-  return chip(job.Status, data?.IsIdle ? "idle" : job.Status);
-}
+const status = (
+  job,
+) => html`${chip(job.Status)} ${job.IsCollected && html`<span class="muted nowrap">in history</span>`}
+  ${job.Cause && html`<span class="cause">${shownCause(job.Cause, job)}</span>`}`;
 
 const COLUMNS = {
   Job: (job) => html`${jobLink(job.ID, job.Namespace)}${job.IsRun && runLabel(job)}`,
-  Status: (job) => html`<${Status} job=${job} />`,
+  Status: status,
   Namespace: (job) => job.Namespace,
   Owner: (job) => job.Owner,
   Type: (job) => job.Type,
   Allocations: (job) => html`<${Progress} key=${job.EndTime} job=${job} />`,
   GPUs: (job) => (job.GPUs ? number(job.GPUs, 2) : ""),
+  Memory: (job) => job.MemoryMB > 0 && html`<span class="nowrap">${mib(job.MemoryMB)}</span>`,
   Duration: (job) => runTime(job) && html`<span class="nowrap">${runTime(job)}</span>`,
   Priority: (job) => job.Priority,
   Submitted: (job) => ago(job.SubmitTime),
@@ -81,7 +78,7 @@ export function JobList({ namespace, parent, empty }) {
   );
   return html`
     <div class="toolbar">
-      <${Search} label="Search jobs" />${!parent && html`<${NamespaceSelect} />`}<${StatusFilter} statuses=${list.data?.Statuses} />
+      <${Search} label="Name, command or ID" />${!parent && html`<${NamespaceSelect} />`}<${StatusFilter} statuses=${list.data?.Statuses} />
       ${
         app.session.Token &&
         html`<label><input type="checkbox" name="mine" checked=${Boolean(param("mine"))}
@@ -89,16 +86,14 @@ export function JobList({ namespace, parent, empty }) {
       }
     </div>
     <${Load} from=${list} denied=${denied}>${(page) => html`
+      ${page.Unread > 0 && html`<p class="callout warn" role="status">The server is still reading ${count(page.Unread, "job")} from history. Until then, only their IDs are searched.</p>`}
       <${Table} label="Jobs" columns=${{ ...COLUMNS, Owner: page.Items.some((job) => job.Owner) && COLUMNS.Owner }} sorts=${SORTS} rows=${page.Items} rowKey=${(job) => `${job.ID}@${job.Namespace}`} empty=${isFiltered() ? "No job matches." : empty} />
       <${Pager} page=${page} />`}
     <//>`;
 }
 
 export function Jobs() {
-  const isHistory = param("view") === "history";
-  const tab = (view) => href("jobs", { view, namespace: param("namespace") });
   return html`
     <${Header} title="Jobs"><a class="button primary" href=${href("jobs/run")}>Run a job</a><//>
-    <${Tabs} label="Jobs" current=${isHistory ? "History" : "Current"} tabs=${{ Current: tab(""), History: tab("history") }} />
-    <${isHistory ? CollectedJobs : JobList} namespace=${listedNamespace()} empty=${html`<${NoJobs} /> Choose Run a job to start from an example.`} />`;
+    <${JobList} namespace=${listedNamespace()} empty="There are no jobs yet. Choose Run a job to start from an example." />`;
 }

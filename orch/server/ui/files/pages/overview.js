@@ -5,62 +5,43 @@ import { placementSummary } from "../components/placement.js";
 import { lacks, lacksLevel, useApi } from "../lib/api.js";
 import { ago, cores, count, fraction, jobHref, jobLink, mib, nodeLink, number, sum } from "../lib/format.js";
 import { html } from "../lib/html.js";
-import { rounded } from "../lib/messages.js";
+import { shownCause } from "../lib/messages.js";
 import { href } from "../lib/state.js";
 import { deploymentProgress } from "./deployments.js";
-import { NoJobs } from "./job-history.js";
 import { RecentRuns } from "./recent-runs.js";
 import { findings } from "./servers.js";
 
-const CAUSE_POLL_MS = 10000;
-
 export const isAboutDeployment = (job) => job.Status.startsWith("deploy") || job.Status === "needs promotion";
 
-/** Why a job has its status, when that began, and the link to the evidence. */
+/** The cause of a job's state, as the servers give it, with when that state began and the link to the evidence. */
 export function evidence(job) {
-  const { Broken, Deployment } = job;
-  if (job.Stall) return { cause: `Stalled: ${job.Stall.replaceAll("`", "")}` };
-  if (Broken)
+  const { Broken, Deployment, Cause: cause } = job;
+  const explain = html`<a href=${jobHref(job.ID, job.Namespace, "", { view: "explain" })}>Explain</a>`;
+  if (["queued", "cannot fit"].includes(job.Status))
     return {
-      cause: `${Broken.Task ? `Task ${Broken.Task}: ` : ""}${Broken.Cause}`,
-      time: Broken.ModifyTime,
-      link: logLink(Broken),
-    };
-  if (["queued", "cannot fit", "degraded"].includes(job.Status) || job.Held) {
-    const cause =
-      job.Held ||
-      (job.Status === "cannot fit" && job.QueueMessage) ||
-      placementSummary(job.FailedTGAllocs) ||
-      "Waiting to be scheduled";
-    return {
-      cause,
+      cause: cause || placementSummary(job.FailedTGAllocs) || "Waiting to be scheduled",
       time: job.SubmitTime,
-      link: html`<a href=${jobHref(job.ID, job.Namespace, "", { view: "explain" })}>Explain</a>`,
+      link: explain,
     };
-  }
-  if (job.Outcome) return { cause: ["failed", "unknown"].includes(job.Status) ? job.Outcome.Message : "" };
-  if (!isAboutDeployment(job)) return { cause: job.Cause, tone: job.Status === "failed" ? "bad" : "warn" };
+  if (Broken) return { cause, time: Broken.ModifyTime, link: logLink(Broken) };
+  if (!isAboutDeployment(job)) return { cause, link: Boolean(job.Allocations.unplaced || job.Held) && explain };
   const link = html`<a href=${jobHref(job.ID, job.Namespace, "deployments")}>Deployment</a>`;
   const description =
     job.Status === "needs promotion"
       ? "The canaries are healthy, and wait for an operator"
-      : Deployment.StatusDescription;
-  return { cause: `${deploymentProgress(Deployment)}. ${description}`, time: Deployment.ModifyTime, link };
+      : Deployment?.StatusDescription;
+  return {
+    cause: [Deployment && deploymentProgress(Deployment), cause || description].filter(Boolean).join(". "),
+    time: Deployment?.ModifyTime,
+    link,
+  };
 }
-
-/** What has failed a run: the program's exception, or that of an item. Empty for other jobs, and while it loads. */
-export function useException({ ID, Namespace, Version, IsRun, Status }) {
-  const params = { job: ID, namespace: Namespace, version: Version };
-  return useApi(IsRun && Status === "failed" && "runs/cause", params, { every: CAUSE_POLL_MS }).data?.Cause;
-}
-
-const Cause = ({ job }) => html`<span class="cause">${useException(job) || rounded(evidence(job).cause)}</span>`;
 
 const PROBLEMS = {
   Job: (job) => jobLink(job.ID, job.Namespace),
   Namespace: (job) => job.Namespace,
   Status: (job) => chip(job.Status),
-  Cause: (job) => html`<${Cause} job=${job} />`,
+  Cause: (job) => html`<span class="cause">${shownCause(evidence(job).cause, job)}</span>`,
   When: (job) => ago(evidence(job).time),
   Details: (job) => evidence(job).link,
 };
@@ -98,7 +79,7 @@ function Summary({ data }) {
   const [seesJobs, seesNodes] = [!lacks("*", "read-job"), !lacksLevel("node:read")];
   const nothing = Object.keys(data.Jobs).length
     ? "No job is broken."
-    : html`<${NoJobs} /> <a href=${href("jobs/run")}>Run the example job</a>.`;
+    : html`There are no current jobs. <a href=${href("jobs")}>Search history</a>, or <a href=${href("jobs/run")}>run the example job</a>.`;
   return html`<div class="overview">
     <div class="cards tiles">
       ${seesJobs && html`<${Tile} title="Jobs" path="jobs" counts=${data.Jobs} /><${Tile} title="Current allocations" path="allocations" counts=${data.Allocations} />`}

@@ -93,7 +93,7 @@ function Holders({ holders: { Jobs, Other, Hidden, Ray } }) {
   );
 }
 
-export function Waiting({ job, health }) {
+export function Waiting({ job, health, record }) {
   const scope = { job: job.ID, namespace: job.Namespace };
   const entry = useApi("queue", scope).data?.[0];
   const forecast = useForecast(entry && [entry]);
@@ -124,6 +124,13 @@ export function Waiting({ job, health }) {
     }
     ${!entry && health.Held && html`<p class="callout ${toneOf(health.Status)}">${health.Held}</p>`}
     ${!entry && !health.Held && !isUnplaced && html`<p class="empty">${health.Status === "queued" ? "The job waits for a scheduler." : "No allocation of this job is waiting."}</p>`}
+    ${
+      !holders &&
+      record.Holders?.length > 0 &&
+      html`<h2>Who holds what it needs</h2>
+      <p>${rounded(record.Cause)}</p>
+      <ul>${record.Holders.map((holder) => html`<li>${jobLink(holder.ID, holder.Namespace)} in ${holder.Namespace}</li>`)}</ul>`
+    }
     ${holders && html`<${Holders} holders=${holders} />`}
     ${health.Held && html`<${Pipeline} job=${job} />`}
     ${

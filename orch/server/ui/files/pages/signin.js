@@ -1,6 +1,7 @@
 // Signing in with a token, a one-time token or OIDC, and what the current token may do.
-import { Facts, Header, Table } from "../components/basic.js";
+import { Code, Facts, Header, Table } from "../components/basic.js";
 import { apiUrl, get, send, useApi } from "../lib/api.js";
+import { draftsOf } from "../lib/drafts.js";
 import { ago } from "../lib/format.js";
 import { html, useState } from "../lib/html.js";
 import { app, go, here, href, notify, param } from "../lib/state.js";
@@ -76,6 +77,17 @@ function Form() {
   </section>`;
 }
 
+/** No other token gets these drafts, so the user can copy them before signing in again. */
+function Unsubmitted({ accessor }) {
+  return draftsOf(accessor).map(([id, { text, variables }]) => {
+    const label = `Your unsubmitted draft of ${id ?? "a new job"}`;
+    return html`<h2>${label}</h2>
+      <p>Copy it before you sign in: a draft does not pass to another token.</p>
+      <${Code} label=${label}>${text}<//>
+      ${variables && html`<${Code} label="${label}: variables">${variables}<//>`}`;
+  });
+}
+
 export function SignIn() {
   const { Token, Management, Namespaces, Levels } = app.session ?? {};
   if (Management && !Token)
@@ -102,5 +114,6 @@ export function SignIn() {
         }} />`
       }`
     }
-    <${Form} />`;
+    <${Form} />
+    ${app.rejectedAccessor && html`<${Unsubmitted} accessor=${app.rejectedAccessor} />`}`;
 }

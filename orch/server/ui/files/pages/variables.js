@@ -9,40 +9,37 @@ import { app, go, href, param } from "../lib/state.js";
 const PAGE_SIZE = 200;
 const REVEAL_MS = 60000;
 const pageOf = (path, namespace) => href(`variables/var/${encodePath(path)}@${encode(namespace)}`);
-const itemsField = (items) => ({
-  name: "items",
-  label: "Items, as a JSON object of strings",
-  type: "textarea",
-  value: JSON.stringify(items, null, 2),
-});
+const itemsField = (pairs) => ({ name: "items", label: "Items", type: "pairs", value: pairs });
 
-/** The items of the form, or null if its text is not a JSON object of strings. */
-function parseItems(text) {
-  try {
-    const items = JSON.parse(text);
-    return items.constructor === Object && Object.values(items).every((value) => typeof value === "string")
-      ? items
-      : null;
-  } catch {
-    return null;
-  }
+/** The items of the form, without its empty rows, or what is wrong with them. */
+function itemsOf(pairs) {
+  const filled = pairs.filter(([key, value]) => key || value);
+  const keys = filled.map(([key]) => key);
+  if (keys.includes("")) return { problem: "Each value needs a key." };
+  const repeated = keys.find((key, at) => keys.indexOf(key) !== at);
+  if (repeated) return { problem: `The key ${repeated} is there twice.` };
+  return { items: Object.fromEntries(filled) };
 }
 
-const INVALID = 'The items must be a JSON object of strings, such as {"key": "value"}.';
-
-function describeChange(before, text) {
-  const after = parseItems(text);
-  if (!after) return INVALID;
+function describeChange(before, pairs) {
+  const { items: after, problem } = itemsOf(pairs);
+  if (problem) return problem;
   const added = Object.keys(after).filter((key) => !Object.hasOwn(before, key)).length;
   const removed = Object.keys(before).filter((key) => !Object.hasOwn(after, key)).length;
   const changed = Object.keys(before).filter((key) => Object.hasOwn(after, key) && after[key] !== before[key]).length;
   return `This adds ${count(added, "item")}, changes ${changed} and removes ${removed}.`;
 }
 
-async function write(path, namespace, text, cas) {
-  const Items = parseItems(text);
-  if (!Items) throw new Error(INVALID);
-  await put(`var/${encodePath(path)}`, { namespace, cas }, { Items });
+/** The browser and the server both resolve these parts of a URL, so the variable would get another path. */
+function checkPath(path) {
+  if (path.split("/").some((part) => ["", ".", ".."].includes(part)))
+    throw new Error(`The path ${path} is not valid: write names with one slash between them, such as app/db.`);
+}
+
+async function write(path, namespace, pairs, cas) {
+  const { items, problem } = itemsOf(pairs);
+  if (problem) throw new Error(problem);
+  await put(`var/${encodePath(path)}`, { namespace, cas }, { Items: items });
 }
 
 export function Variables({ prefix }) {
@@ -57,10 +54,11 @@ export function Variables({ prefix }) {
     fields: [
       { name: "namespace", label: "Namespace", options: namespaces, value: param("namespace") || namespaces[0] },
       { name: "path", label: "Path", required: true },
-      itemsField({ key: "value" }),
+      itemsField([["", ""]]),
     ],
     effect: (values) => describeChange({}, values.items),
     async run({ namespace, path, items }) {
+      checkPath(path);
       await write(path, namespace, items, 0).catch((error) => {
         throw error.status === 409 ? new Error(`The variable ${path} already exists.`) : error;
       });
@@ -105,8 +103,8 @@ export function Variable({ name }) {
     label: "Save",
     title: `Edit ${path}`,
     subject: `the variable ${path}`,
-    fields: [itemsField(variable.Items)],
-    effect: (values) => describeChange(variable.Items, values.items),
+    fields: [itemsField(Object.entries(variable.Items ?? {}))],
+    effect: (values) => describeChange(variable.Items ?? {}, values.items),
     run: async (values) => (await write(path, namespace, values.items, variable.ModifyIndex), `Saved ${path}.`),
   });
   const destroy = () => ({
