@@ -205,7 +205,7 @@ def measure_records(gigabytes: int, directory: Path) -> None:
         with phase("load"), open_remote(client, ("default", "new"), lambda step: step()) as remote:
             poll(lambda: remote.reserve([(bytes(32), 0)], 0), "the index", timeout=3600)
         with phase("work"), open_remote(client, ("default", "new"), patiently) as remote, Sender(remote) as sender:
-            manifest = Manifest(entries=(synthetic_file(remote, "weights", 4096),))
+            manifest = Manifest.plain([synthetic_file(remote, "weights", 4096)])
             remote.commit(sender.finish(manifest, "input", stored.INPUT_NAME))
             client.delete("/v1/job/run-0", purge=True)
             b"".join(client.read("/v1/operator/snapshot"))
@@ -277,9 +277,7 @@ def store_part(world: World, increments: Increments, files: list[Entry], log: by
     with Remote(control, ("default", "run"), is_node=True) as remote, Sender(remote) as sender:
         assert not increments.keep(remote, sender, chunks_of(files))
         logs = [Entry(b"log", size=len(log), chunks=sender.add(log))] if log else []
-        remote.commit(
-            increments.folded(sender.finish(Manifest(entries=(*files, *logs)), "generation", part.name, part))
-        )
+        remote.commit(increments.folded(sender.finish(Manifest.plain((*files, *logs)), "generation", part.name, part)))
     return len(messages)
 
 
@@ -297,7 +295,7 @@ def measure_generation(gigabytes: int, directory: Path) -> None:
                 progress(f"the save of rank {part.rank}")
                 files.append(synthetic_file(remote, f"shard-{part.rank}", count))
                 with Sender(remote) as sender:
-                    remote.commit(sender.finish(Manifest(entries=(files[-1],)), "generation", part.name, part))
+                    remote.commit(sender.finish(Manifest.plain([files[-1]]), "generation", part.name, part))
         ranks = [Increments(rank) for rank in range(RANKS)]
         for number, (case, logs) in enumerate((("", 1), ("one_log", 1), ("all_logs", RANKS)), 2):
             bucket.requests.clear()

@@ -90,4 +90,4 @@ def upload(client: Client, job_id: str, size: int) -> None:
     with open_store(client, (DEFAULT_NAMESPACE, job_id), OUTAGE_SECONDS) as remote, Sender(remote) as sender:
         packer = Packer(sender)
         packer.add_file(Entry(b"local/data", size=size), random.randbytes)
-        remote.commit(sender.finish(Manifest(entries=packer.entries()), "input", INPUT_NAME))
+        remote.commit(sender.finish(Manifest.plain(packer.entries()), "input", INPUT_NAME))

@@ -150,7 +150,7 @@ def test_a_stated_size_of_0_passes_neither_the_quota_nor_the_check_of_a_nodes_di
     def enlarge(sender, _manifest, *arguments):
         chunks = sender.add(bytes(8 * MIB)) * 2**17
         copies = (Entry(b"%d" % number, size=2**40, digest=bytes(32), chunks=chunks) for number in range(2))
-        return understate(sender, Manifest(entries=tuple(copies)), *arguments)
+        return understate(sender, Manifest.plain(copies), *arguments)
 
     monkeypatch.setattr(Sender, "finish", understate)
     with pytest.raises(orch.BadRequest, match="states 0 bytes, but its files have 1:"):

@@ -11,13 +11,14 @@ import orch
 from orch.common.protocols.messages import CallRequest
 from orch.common.run_data.packing import Packer, unpack
 from orch.common.run_data.transfer import Sender, read_manifest
-from orch.core.run_data.manifest import Entry, Manifest
+from orch.core.run_data.manifest import Entry
 from orch.model.run_data.generations import id_of
 from orch.model.run_data.stored import Part
 from orch.model.runs.calls import Exchange
 from orch.sdk.jobs.handle import JobHandle
 from orch.task.entry import PLAN
 from tests.support.history import batch
+from tests.support.manifests import from_stored
 from tests.support.store_world import World
 from tests.support.threaded_cluster import threaded_cluster
 from tests.support.wait import wait_until
@@ -80,7 +81,7 @@ class Space:
                 "checkpoint": in_code("ckpt")[0],
                 **fields,
             }
-            remote.commit(sender.finish(Manifest(**fields), "generation", part.name, part))
+            remote.commit(sender.finish(from_stored(**fields), "generation", part.name, part))
         return id_of(part)
 
     def report(self, *outcomes, job_id="run"):

@@ -11,6 +11,7 @@ import pytest
 
 import orch
 from orch.common.run_data.transfer import read_generation
+from orch.core.run_data.manifest import FileRole
 from orch.sdk.client.run_data import open_remote
 from tests.support.projects import cli, write
 
@@ -67,7 +68,7 @@ def test_edits_are_as_confidential_as_the_upload(running, tmp_path):
         generation = remote.describe().generations[0]
         manifest = read_generation(remote, generation)
         assert [remote.get(entry.chunks) for entry in manifest.stored_entries if entry.size] == [b"1\n"]
-    assert (manifest.hidden_edits, generation[0].needs) == (1, b"")
+    assert (manifest.omitted, generation[0].needs) == ({FileRole.UNDECLARED: 1}, b"")
 
 
 @pytest.mark.parametrize("flags", [["-output=*.csv"], ["-output=?.ipynb", "-array=0-1"]])

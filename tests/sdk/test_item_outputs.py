@@ -34,7 +34,7 @@ def finish(space, indexes, files):
     """The items finish with one manifest. The name of a file starts with its item's index."""
     blob = f"values-{indexes[0]}"
     with space.world.node("run", space.name) as remote, Sender(remote) as sender:
-        manifest = manifests.Manifest(entries=packed(sender, files, top=""))
+        manifest = manifests.Manifest.plain(packed(sender, files, top=""))
         sender.flush()
     space.client.put(f"/v1/blob/{blob}", manifests.encode(manifest), job="run", namespace=space.name)
     for index in indexes:

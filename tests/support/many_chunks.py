@@ -2,7 +2,7 @@
 
 from orch.common.run_data.packing import unpack
 from orch.common.run_data.transfer import Sender, read_manifest
-from orch.core.run_data.manifest import Entry, Manifest
+from orch.core.run_data.manifest import Entry, FileRole, Manifest
 from orch.model.run_data.stored import INPUT_NAME
 from orch.sdk.client.run_data import open_remote
 from orch.sdk.launch.retries import patiently
@@ -18,7 +18,7 @@ def send_apart(remote, files, part=None):
         entries = (
             Entry(f"local/out/{name}".encode(), size=len(data), chunks=sender.add(data)) for name, data in files.items()
         )
-        manifest = Manifest(entries=tuple(entries), outputs=(b"local/out",))
+        manifest = Manifest(files={FileRole.WRITTEN: tuple(entries)}, outputs=(b"local/out",))
         kind, name = ("input", INPUT_NAME) if part is None else ("generation", part.name)
         return sender.finish(manifest, kind, name, part), sender.sent_bytes
 

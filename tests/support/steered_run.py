@@ -65,7 +65,7 @@ class Run:
                 for name, content in upload.items():
                     entry = Entry(f"local/code/{name}".encode(), mode=0o4750, mtime_ns=7, size=len(content), uid=4321)
                     packer.add_file(entry, io.BytesIO(content).read)
-                remote.commit(sender.finish(Manifest(entries=packer.entries()), "input", upload_name(release)))
+                remote.commit(sender.finish(Manifest.plain(packer.entries()), "input", upload_name(release)))
         self.world.submit(self.job(code, **settings))
 
     def get(self, path):

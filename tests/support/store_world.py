@@ -13,7 +13,7 @@ from orch.common.run_data.packing import Packer, unpack
 from orch.common.run_data.remote import Remote
 from orch.common.run_data.transfer import Sender, read_generation
 from orch.core.run_data.chunks import CHUNK_BYTES
-from orch.core.run_data.manifest import Entry, Manifest
+from orch.core.run_data.manifest import Entry, FileRole, Manifest
 from orch.core.state.run_data import stored
 from orch.model.run_data.stored import INPUT_NAME, Part
 from orch.sdk.client.run_data import open_remote
@@ -37,7 +37,7 @@ def send(remote, files, part=None):
         packer = Packer(sender)
         for name, data in files.items():
             packer.add_file(Entry(f"local/out/{name}".encode(), size=len(data)), io.BytesIO(data).read)
-        manifest = Manifest(entries=packer.entries(), outputs=(b"local/out",))
+        manifest = Manifest(files={FileRole.WRITTEN: packer.entries()}, outputs=(b"local/out",))
         if part is None:
             return sender.finish(manifest, "input", INPUT_NAME), sender.sent_bytes
         return sender.finish(manifest, "generation", part.name, part), sender.sent_bytes

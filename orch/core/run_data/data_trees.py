@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from msgspec.structs import replace
 
-from orch.core.run_data.manifest import Entry, Kind, Manifest, conflicting, contested, entries_below, merge
+from orch.core.run_data.manifest import Entry, FileRole, Kind, Manifest, conflicting, contested, entries_below, merge
 from orch.core.run_data.tree import is_within, listed, parent_of, shown
 from orch.model.errors import BadRequest, NotFound
 
@@ -29,11 +29,8 @@ def subtree(manifest: Manifest, root: bytes) -> Manifest:
         for entry in entries_below(entries, [root]):
             yield replace(entry, target=_target(manifest, entry, root)) if entry.kind is Kind.SYMLINK else entry
 
-    return Manifest(
-        entries=tuple(moved(relinked(manifest.entries))),
-        removed=tuple(moved(manifest.removed)),
-        unchanged=tuple(moved(relinked(manifest.unchanged))),
-    )
+    present = {role: tuple(moved(relinked(manifest.of(role)))) for role in (FileRole.WRITTEN, FileRole.UNCHANGED)}
+    return Manifest(files={**present, FileRole.DELETED: tuple(moved(manifest.of(FileRole.DELETED)))})
 
 
 def published_tree(manifest: Manifest, root: bytes) -> Manifest:
@@ -41,14 +38,7 @@ def published_tree(manifest: Manifest, root: bytes) -> Manifest:
 
     Raises: BadRequest.
     """
-
-    def kept(entries: Iterable[Entry]) -> tuple[Entry, ...]:
-        return tuple(entry for entry in entries if not is_in_git(entry.path))
-
-    rest = replace(
-        manifest, entries=kept(manifest.entries), removed=kept(manifest.removed), unchanged=kept(manifest.unchanged)
-    )
-    tree = subtree(rest, root)
+    tree = subtree(manifest.where(lambda entry: not is_in_git(entry.path), *FileRole), root)
     for entry in tree.stored_entries:
         if entry.kind is Kind.SYMLINK and is_in_git(entry.target):
             raise BadRequest(
@@ -88,13 +78,13 @@ def tree_entries(ranks: Sequence[Manifest], output: str = "") -> list[Entry]:
     manifest = merge(ranks)
     if output:
         manifest = subtree(manifest, root_of_output(manifest, output))
-    by_path = {entry.path: entry for entry in (*manifest.unchanged, *manifest.entries)}
+    by_path = {entry.path: entry for entry in manifest.of(FileRole.UNCHANGED, FileRole.WRITTEN)}
     return [by_path[path] for path in sorted(by_path)]
 
 
 def check_undeclared(ranks: Sequence[Manifest]) -> None:
     """As `check_ranks`, for the other files of a run whose outputs they are. Raises: BadRequest."""
-    if paths := contested([Manifest(entries=manifest.edited) for manifest in ranks]):
+    if paths := contested([Manifest.plain(manifest.of(FileRole.UNDECLARED)) for manifest in ranks]):
         raise BadRequest(
             f"several ranks have written different contents to {listed(paths)}: "
             "let one rank write each file, put the rank into the file's name, or name the file with -scratch"

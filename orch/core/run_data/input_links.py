@@ -8,7 +8,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from orch.core.run_data.manifest import Entry, Kind, Manifest, entries_below
+from orch.core.run_data.manifest import Entry, FileRole, Kind, Manifest, entries_below
 from orch.core.run_data.tree import is_within, parent_of
 
 MAX_LINKS: Final = 40
@@ -33,11 +33,8 @@ def linked_files(
 def with_files(manifest: Manifest, files: Sequence[Entry]) -> Manifest:
     """The manifest with these entries in the place of its links."""
     paths = {entry.path for entry in files}
-    return replace(
-        manifest,
-        entries=(*(entry for entry in manifest.entries if entry.path not in paths), *files),
-        unchanged=tuple(entry for entry in manifest.unchanged if entry.path not in paths),
-    )
+    others = manifest.where(lambda entry: entry.path not in paths, FileRole.WRITTEN, FileRole.UNCHANGED)
+    return others.with_files({FileRole.WRITTEN: (*others.entries, *files)})
 
 
 def with_item_files(
@@ -50,7 +47,7 @@ def with_item_files(
     files: list[Entry] = []
     for link in (entry for entry in batch.entries if entry.kind is Kind.SYMLINK):
         index, _, path = link.path.partition(b"/")
-        original = replace(batch, entries=(replace(link, path=working_directory + b"/" + path),))
+        original = batch.with_files({FileRole.WRITTEN: (replace(link, path=working_directory + b"/" + path),)})
         for entry in files_for(original):
             files.append(replace(entry, path=index + entry.path.removeprefix(working_directory)))
     return with_files(batch, files)

@@ -11,7 +11,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from orch.core.run_data.manifest import Entry, Kind, Manifest, Role
+from orch.core.run_data.manifest import Entry, FileRole, Kind, Manifest, Role
 from orch.core.run_data.tree import ancestors
 from orch.model.runs.item_records import INTERRUPTED
 
@@ -30,7 +30,7 @@ def outputs_by_item(manifest: Manifest, declared: Sequence[str], prefix: bytes =
 def changes_by_item(manifest: Manifest, declared: Sequence[str], prefix: bytes = b"") -> dict[int, list[Entry]]:
     """As `outputs_by_item`, but the other files and links of a run that has `declared` outputs."""
     roots = _roots(declared)
-    files = replace(manifest, entries=tuple(entry for entry in manifest.entries if entry.kind is not Kind.DIRECTORY))
+    files = manifest.where(lambda entry: entry.kind is not Kind.DIRECTORY, FileRole.WRITTEN)
     return _by_item(files, prefix, lambda path: bool(roots) and not (path + b"/").startswith(roots))
 
 
@@ -48,7 +48,7 @@ def with_attempt_as_outputs(generation: Manifest) -> Manifest:
     """An item's generation as that of a run without declared outputs. Any other generation stays as it is."""
     entries = (entry for files in outputs_by_item(generation, (), _INTERRUPTED).values() for entry in files)
     if outputs := tuple(replace(entry, path=b"local/code/" + entry.path) for entry in entries):
-        return replace(generation, outputs=(), edited=outputs)
+        return replace(generation.with_files({FileRole.UNDECLARED: outputs}), outputs=())
     return generation
 
 
@@ -78,12 +78,13 @@ def _by_item(manifest: Manifest, prefix: bytes, is_chosen: Callable[[bytes], boo
 
 def with_worker_names(workers: Sequence[Manifest]) -> Sequence[Manifest]:
     """With a name of its own for each version of a file that several workers have written, by the worker's position."""
-    versions = {(entry.path, entry.digest, entry.target) for manifest in workers for entry in manifest.edited}
+    undeclared = [manifest.of(FileRole.UNDECLARED) for manifest in workers]
+    versions = {(entry.path, entry.digest, entry.target) for entries in undeclared for entry in entries}
     counts = Counter(path for path, _, _ in versions)
     if len(counts) == len(versions):
         return workers
-    writers = [manifest for manifest in workers if manifest.edited]
-    own = [(number, entry) for number, files in enumerate(writers) for entry in files.edited if counts[entry.path] > 1]
+    writers = enumerate(filter(None, undeclared))
+    own = [(number, entry) for number, entries in writers for entry in entries if counts[entry.path] > 1]
     renamed = _renamed(own, b"worker", taken=counts)
 
     def rename(number: int, entry: Entry) -> Entry:
@@ -91,17 +92,15 @@ def with_worker_names(workers: Sequence[Manifest]) -> Sequence[Manifest]:
         return entry if path is None else replace(entry, path=path, uploaded_digest=b"")
 
     numbers = itertools.count()
-    return [
-        replace(files, edited=tuple(map(partial(rename, next(numbers)), files.edited))) if files.edited else files
-        for files in workers
-    ]
+    named = (tuple(map(partial(rename, next(numbers)), entries)) if entries else () for entries in undeclared)
+    return [files.with_files({FileRole.UNDECLARED: entries}) for files, entries in zip(workers, named, strict=True)]
 
 
 def with_rank_names(ranks: Sequence[Manifest]) -> Sequence[Manifest]:
     """With a name of its own for each version of an undeclared file that differs from the lowest rank's version."""
     if len(ranks) == 1:
         return ranks
-    first = {entry.path: entry for manifest in reversed(ranks) for entry in manifest.edited}
+    first = {entry.path: entry for manifest in reversed(ranks) for entry in manifest.of(FileRole.UNDECLARED)}
     used = {*first, *ancestors(first)}
 
     def named(entry: Entry, rank: int) -> Entry:
@@ -112,7 +111,9 @@ def with_rank_names(ranks: Sequence[Manifest]) -> Sequence[Manifest]:
         return replace(entry, path=path, uploaded_digest=b"")
 
     return [
-        replace(manifest, edited=tuple(named(entry, rank) for entry in manifest.edited))
+        manifest.with_files(
+            {FileRole.UNDECLARED: tuple(named(entry, rank) for entry in manifest.of(FileRole.UNDECLARED))}
+        )
         for rank, manifest in enumerate(ranks)
     ]
 

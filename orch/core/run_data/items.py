@@ -23,7 +23,7 @@ from msgspec.structs import replace
 from orch.core.run_data import manifest as manifests
 from orch.core.run_data import tree
 from orch.core.run_data.lineage import Lineage
-from orch.core.run_data.manifest import Entry, Kind, Manifest
+from orch.core.run_data.manifest import Entry, FileRole, Kind, Manifest
 from orch.core.run_data.places import places_for
 from orch.model.runs.item_records import CHECKPOINTS, INTERRUPTED
 from orch.task import layout
@@ -116,7 +116,8 @@ def item_generation(files: Manifest, item: Item, outputs: Collection[bytes]) -> 
     written = [replace(entry, path=prefix + places.name(entry.path)) for entry in output_entries]
     origins = {places.home: layout.HOME, places.parent: layout.LOCAL} if written else {}
     links = [Entry(_PLACES + place, Kind.SYMLINK, target=origin.encode()) for place, origin in origins.items()]
-    return replace(files, entries=(*saved, *written, *links), checkpoint=tree.parent_of(CHECKPOINTS))
+    renamed = files.with_files({FileRole.WRITTEN: (*saved, *written, *links)})
+    return replace(renamed, checkpoint=tree.parent_of(CHECKPOINTS))
 
 
 def attempt_files(generation: Manifest, item: Item) -> list[Entry]:

@@ -25,7 +25,7 @@ import msgspec
 from msgspec.structs import replace
 
 from orch.core.run_data.chunks import digest_of
-from orch.core.run_data.manifest import Awaited, Entry, Kind, Manifest
+from orch.core.run_data.manifest import Awaited, Entry, FileRole, Kind, Manifest
 from orch.core.run_data.tree import Listing, pattern_of, shown
 from orch.model.run_data.generations import generation_id, is_unsafe_to_restore, origin_of, suspicion_of
 from orch.model.run_data.stored import Generation, Origin, Part
@@ -110,10 +110,10 @@ class Lineage(msgspec.Struct, frozen=True, kw_only=True):
 
 def tree_digest(manifest: Manifest) -> bytes:
     """A fingerprint that is equal for manifests that restore the same files, however their chunks are packed."""
-    entries = (*manifest.entries, *manifest.edited)
+    entries = manifest.of(FileRole.WRITTEN, FileRole.UNDECLARED)
     # The node creates the checkpoint directory itself, so the directory's own entry is no work of the program.
     present = sorted(_identity(entry) for entry in entries if entry.path != manifest.checkpoint)
-    removed = sorted(entry.path for entry in manifest.removed)
+    removed = sorted(entry.path for entry in manifest.of(FileRole.DELETED))
     return digest_of(msgspec.msgpack.encode([present, removed]))
 
 

@@ -6,12 +6,12 @@ be UTF-8. A manifest comes from a user or a task, so `decode` checks all of it.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
-from enum import IntEnum, StrEnum
-from typing import Final, NamedTuple, TypeAlias
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from enum import Enum, IntEnum, StrEnum, auto
+from typing import Final, TypeAlias
 
 import msgspec
-from msgspec.structs import replace
+from msgspec.structs import force_setattr, replace
 
 from orch.core.run_data.chunks import CHUNK_BYTES, digest_of
 from orch.model.errors import BadRequest
@@ -50,11 +50,25 @@ class Role(StrEnum):
     """The outputs of an array's items or a map's calls, each below its index."""
 
 
-class NotStored(NamedTuple):
-    """Some `paths` of the `total` files that a run has created, changed or deleted only on its node."""
+class FileRole(Enum):
+    """What an entry is to its manifest. The tree of each `Role` is made of these entries."""
 
-    paths: tuple[bytes, ...]
-    total: int
+    WRITTEN = auto()
+    """All of an upload. In a generation: what the run wrote below `checkpoint` and `outputs`, in any attempt."""
+    UNCHANGED = auto()
+    """Still as uploaded below `checkpoint` and `outputs`, for a download to a directory that lacks the entry."""
+    DELETED = auto()
+    """Uploaded or restored, and then deleted by the run."""
+    UNDECLARED = auto()
+    """Created or changed outside `checkpoint` and `outputs`."""
+    LEFT_NEW = auto()
+    """The path of a new file that only the node has."""
+    LEFT_CHANGED = auto()
+    """The path of an undeclared, uploaded file that was deleted or changed only on the node."""
+
+
+WITH_CONTENT: Final = (FileRole.WRITTEN, FileRole.UNCHANGED, FileRole.UNDECLARED)
+LEFT_ON_NODE: Final = (FileRole.LEFT_NEW, FileRole.LEFT_CHANGED)
 
 
 class Entry(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True, gc=False):
@@ -83,32 +97,17 @@ class Entry(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True, gc
     """In a gang's generation: 1 more than the rank whose file an earlier attempt left at this path; otherwise 0."""
 
 
+Files: TypeAlias = Mapping[FileRole, tuple[Entry, ...]]
+
+
 class Manifest(msgspec.Struct, frozen=True, kw_only=True):
-    """An upload, or one rank's part of a generation.
+    """An upload, a version of named data, or one rank's part of a generation. `encode` gives the stored form."""
 
-    A generation has what the run wrote below `checkpoint` and `outputs`, in any attempt. Uploaded files that the run
-    did not change are not among its `entries`. `removed` are the uploaded or restored entries that the run deleted.
-    `left` names the other new files that the store lacks; a node of 0.6.0 has named only some of the `left_count`.
-
-    The fields are the stored encoding. Readers ask for the entries of a `Role`.
-    """
-
-    version: int = VERSION
-    entries: tuple[Entry, ...] = ()
-    removed: tuple[Entry, ...] = ()
+    files: Files = {}
+    omitted: Mapping[FileRole, int] = {}
+    """How many more files each role has. The API hides some from a reader, and a node of 0.6.0 has not named all."""
     checkpoint: bytes = b""
     outputs: tuple[bytes, ...] = ()
-    left: tuple[bytes, ...] = ()
-    left_count: int = 0
-    unchanged: tuple[Entry, ...] = ()
-    """What is still as uploaded below `checkpoint` and `outputs`, for a download to a directory that lacks it."""
-    edited: tuple[Entry, ...] = ()
-    """The other files that the run has changed or created."""
-    hidden_edits: int = 0
-    """How many of the `edited` files the API has left out, because the reader may not see the upload."""
-    unstored: tuple[bytes, ...] = ()
-    """As `left`, the other uploaded files that the run deleted, or changed and did not store."""
-    unstored_count: int = 0
     local_directories: tuple[bytes, ...] = ()
     """The absolute paths at which the task saw `local`, which give absolute links their meaning."""
     declares: bool = False
@@ -118,6 +117,33 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     has_only_published: bool = False
     """Whether `outputs` are the published paths of a run that declares no outputs."""
 
+    def __post_init__(self) -> None:
+        # An empty role equals an absent role.
+        force_setattr(self, "files", {role: entries for role, entries in self.files.items() if entries})
+        force_setattr(self, "omitted", {role: count for role, count in self.omitted.items() if count > 0})
+
+    @classmethod
+    def plain(cls, entries: Iterable[Entry]) -> Manifest:
+        """A manifest with only written entries, such as an upload."""
+        return cls(files={FileRole.WRITTEN: tuple(entries)})
+
+    def of(self, *roles: FileRole) -> tuple[Entry, ...]:
+        """The entries of these roles, in this order."""
+        return sum((self.files.get(role, ()) for role in roles), ())
+
+    @property
+    def entries(self) -> tuple[Entry, ...]:
+        """The written entries, which are all that a plain manifest has."""
+        return self.of(FileRole.WRITTEN)
+
+    def with_files(self, files: Files) -> Manifest:
+        """The manifest with other entries in these roles."""
+        return replace(self, files={**self.files, **files})
+
+    def where(self, is_kept: Callable[[Entry], bool], *roles: FileRole) -> Manifest:
+        """The manifest with only some of the entries of these roles."""
+        return self.with_files({role: tuple(filter(is_kept, self.of(role))) for role in roles})
+
     @property
     def keeps_all(self) -> bool:
         """Whether the run declares no outputs, so that all its new and changed files are outputs."""
@@ -125,37 +151,34 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
 
     def left_alone(self, role: Role) -> list[Entry]:
         """What is still as uploaded in a role's tree."""
-        return entries_below(self.unchanged, self._roots(role))
+        return entries_below(self.of(FileRole.UNCHANGED), self._roots(role))
 
     def written(self, role: Role) -> list[Entry]:
         """What the owner wrote in a role's tree."""
         if role in (Role.UPLOAD, Role.ITEM):
             return list(self.entries)
         role_of_others = Role.OUTPUTS if self.keeps_all else Role.CHANGES
-        return [*self.below(self._roots(role)), *(self.edited if role is role_of_others else ())]
+        return [*self.below(self._roots(role)), *(self.of(FileRole.UNDECLARED) if role is role_of_others else ())]
 
     def deleted(self, role: Role) -> list[Entry]:
         """The uploaded or restored entries that the run has deleted in a role's tree."""
-        return entries_below(self.removed, self._roots(role))
+        return entries_below(self.of(FileRole.DELETED), self._roots(role))
 
     def _roots(self, role: Role) -> tuple[bytes, ...]:
         if role is Role.CHECKPOINT and self.checkpoint:
             return (self.checkpoint,)
         return self.outputs if role is Role.OUTPUTS else ()
 
-    @property
-    def not_stored(self) -> NotStored:
-        return NotStored((*self.left, *self.unstored), self.left_count + self.unstored_count)
-
     def without_checkpoint(self) -> Manifest:
         """The results of a generation: its outputs and its changes."""
-        unchanged = tuple(entries_below(self.unchanged, self.outputs))
-        return replace(self, entries=tuple(self.below(self.outputs)), unchanged=unchanged, checkpoint=b"")
+        roles = FileRole.WRITTEN, FileRole.UNCHANGED
+        results = self.with_files({role: tuple(entries_below(self.of(role), self.outputs)) for role in roles})
+        return replace(results, checkpoint=b"")
 
     @property
     def stored_entries(self) -> tuple[Entry, ...]:
         """All entries whose chunks the manifest needs."""
-        return *self.entries, *self.unchanged, *self.edited
+        return self.of(*WITH_CONTENT)
 
     @property
     def file_bytes(self) -> int:
@@ -167,7 +190,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
 
     def tree_below(self, paths: Iterable[bytes]) -> list[Entry]:
         """As `below`, with the unchanged uploads."""
-        return entries_below((*self.entries, *self.unchanged), paths)
+        return entries_below(self.of(FileRole.WRITTEN, FileRole.UNCHANGED), paths)
 
     def linked_path(self, entry: Entry) -> bytes:
         """For an absolute link into the task's `local`, the target from the task directory; otherwise empty."""
@@ -205,19 +228,90 @@ def chunks_of(entries: Iterable[Entry]) -> list[bytes]:
     return list(dict.fromkeys(split_digests(b"".join(lists))))
 
 
+class _Stored(msgspec.Struct, frozen=True, kw_only=True):
+    """The form in which every release stores and sends a manifest: a list for each role."""
+
+    version: int = VERSION
+    entries: tuple[Entry, ...] = ()
+    removed: tuple[Entry, ...] = ()
+    checkpoint: bytes = b""
+    outputs: tuple[bytes, ...] = ()
+    left: tuple[bytes, ...] = ()
+    left_count: int = 0
+    unchanged: tuple[Entry, ...] = ()
+    edited: tuple[Entry, ...] = ()
+    hidden_edits: int = 0
+    unstored: tuple[bytes, ...] = ()
+    unstored_count: int = 0
+    local_directories: tuple[bytes, ...] = ()
+    declares: bool = False
+    awaited: Awaited = ()
+    has_only_published: bool = False
+
+
+READABLE_LISTS: Final = ("entries", "unchanged")
+"""The keys of the stored form that have what a reader of a version gets."""
+
+
 def encode(manifest: Manifest) -> bytes:
-    return msgspec.msgpack.encode(manifest)
+    left = tuple(entry.path for entry in manifest.of(FileRole.LEFT_NEW))
+    unstored = tuple(entry.path for entry in manifest.of(FileRole.LEFT_CHANGED))
+    stored = _Stored(
+        entries=manifest.of(FileRole.WRITTEN),
+        removed=manifest.of(FileRole.DELETED),
+        unchanged=manifest.of(FileRole.UNCHANGED),
+        edited=manifest.of(FileRole.UNDECLARED),
+        hidden_edits=manifest.omitted.get(FileRole.UNDECLARED, 0),
+        left=left,
+        left_count=len(left) + manifest.omitted.get(FileRole.LEFT_NEW, 0),
+        unstored=unstored,
+        unstored_count=len(unstored) + manifest.omitted.get(FileRole.LEFT_CHANGED, 0),
+        checkpoint=manifest.checkpoint,
+        outputs=manifest.outputs,
+        local_directories=manifest.local_directories,
+        declares=manifest.declares,
+        awaited=manifest.awaited,
+        has_only_published=manifest.has_only_published,
+    )
+    return msgspec.msgpack.encode(stored)
 
 
 def decode(data: bytes) -> Manifest:
     """Raises: BadRequest if the manifest is malformed, or names a path outside its directory."""
     try:
-        manifest = msgspec.msgpack.decode(data, type=Manifest)
+        stored = msgspec.msgpack.decode(data, type=_Stored)
     except (msgspec.DecodeError, UnicodeError, RecursionError) as error:
         raise BadRequest(f"the manifest is malformed: {error}") from None
-    if manifest.version != VERSION:
-        raise BadRequest(f"the manifest has format {manifest.version}, and this orch reads {VERSION}: upgrade orch")
-    for entry in (*manifest.stored_entries, *manifest.removed):
+    if stored.version != VERSION:
+        raise BadRequest(f"the manifest has format {stored.version}, and this orch reads {VERSION}: upgrade orch")
+    manifest = Manifest(
+        files={
+            FileRole.WRITTEN: stored.entries,
+            FileRole.DELETED: stored.removed,
+            FileRole.UNCHANGED: stored.unchanged,
+            FileRole.UNDECLARED: stored.edited,
+            FileRole.LEFT_NEW: tuple(map(Entry, stored.left)),
+            FileRole.LEFT_CHANGED: tuple(map(Entry, stored.unstored)),
+        },
+        omitted={
+            FileRole.UNDECLARED: stored.hidden_edits,
+            FileRole.LEFT_NEW: stored.left_count - len(stored.left),
+            FileRole.LEFT_CHANGED: stored.unstored_count - len(stored.unstored),
+        },
+        checkpoint=stored.checkpoint,
+        outputs=stored.outputs,
+        local_directories=stored.local_directories,
+        declares=stored.declares,
+        awaited=stored.awaited,
+        has_only_published=stored.has_only_published,
+    )
+    _check(manifest)
+    return manifest
+
+
+def _check(manifest: Manifest) -> None:
+    """The files that are left on a node are only shown, and never written."""
+    for entry in manifest.of(*WITH_CONTENT, FileRole.DELETED):
         if b"\0" in entry.path or b"\0" in entry.target or not _BAD_COMPONENTS.isdisjoint(entry.path.split(b"/")):
             raise BadRequest(f"the manifest has the invalid path {entry.path!r:.200}")
     for entry in manifest.stored_entries:
@@ -226,7 +320,6 @@ def decode(data: bytes) -> Manifest:
             raise BadRequest(f"the manifest's chunks do not match the size of {entry.path!r:.200}")
         if not 0 <= entry.mode <= 0o7777 or not 0 <= entry.uid | entry.gid < 1 << 32:
             raise BadRequest(f"the manifest has an invalid mode or owner for {entry.path!r:.200}")
-    return manifest
 
 
 def merge(ranks: Sequence[Manifest]) -> Manifest:
@@ -237,31 +330,39 @@ def merge(ranks: Sequence[Manifest]) -> Manifest:
     """
     if len(ranks) == 1:
         return ranks[0]
-    removed = {entry.path: entry for manifest in ranks for entry in manifest.removed}
+    removed = {entry.path: entry for manifest in ranks for entry in manifest.of(FileRole.DELETED)}
     ordered = [(rank + 1, entry) for rank in (0, *range(len(ranks) - 1, 0, -1)) for entry in ranks[rank].entries]
     entries = {entry.path: entry for _, entry in ordered if entry.is_restored and entry.path not in removed}
     written = [(writer, entry) for writer, entry in ordered if not entry.is_restored]
     entries.update((entry.path, replace(entry, creator=entry.creator or writer)) for writer, entry in written)
     entries.update((entry.path, entry) for writer, entry in written if entry.creator == writer)
     _unmix_databases(ranks, into=entries)
-    unstored = tuple(dict.fromkeys(path for manifest in ranks for path in manifest.unstored))
+    undeclared = {entry.path: entry for manifest in reversed(ranks) for entry in manifest.of(FileRole.UNDECLARED)}
+    unchanged = ranks[0].of(FileRole.UNCHANGED)
+    files = {
+        FileRole.WRITTEN: tuple(entries.values()),
+        FileRole.DELETED: tuple(entry for path, entry in removed.items() if path not in entries),
+        FileRole.UNCHANGED: tuple(
+            entry for entry in unchanged if entry.path not in entries and entry.path not in removed
+        ),
+        FileRole.UNDECLARED: tuple(undeclared.values()),
+    }
+    files |= {role: _union(manifest.of(role) for manifest in ranks) for role in LEFT_ON_NODE}
+    # The ranks share their uploaded files, and each has new files of its own.
+    omitted = {role: max(manifest.omitted.get(role, 0) for manifest in ranks) for role in FileRole}
+    omitted[FileRole.LEFT_NEW] = sum(manifest.omitted.get(FileRole.LEFT_NEW, 0) for manifest in ranks)
     return replace(
         ranks[0],
-        entries=tuple(entries.values()),
-        removed=tuple(entry for path, entry in removed.items() if path not in entries),
-        outputs=tuple(dict.fromkeys(path for manifest in ranks for path in manifest.outputs)),
-        left=tuple(dict.fromkeys(path for manifest in ranks for path in manifest.left)),
-        left_count=sum(manifest.left_count for manifest in ranks),
-        unchanged=tuple(
-            entry for entry in ranks[0].unchanged if entry.path not in entries and entry.path not in removed
-        ),
-        edited=tuple({entry.path: entry for manifest in reversed(ranks) for entry in manifest.edited}.values()),
-        awaited=tuple(dict.fromkeys(group for manifest in ranks for group in manifest.awaited)),
-        hidden_edits=max(manifest.hidden_edits for manifest in ranks),
-        unstored=unstored,
-        unstored_count=max(len(unstored), *(manifest.unstored_count for manifest in ranks)),
-        local_directories=tuple(dict.fromkeys(path for manifest in ranks for path in manifest.local_directories)),
+        files=files,
+        omitted=omitted,
+        outputs=_union(manifest.outputs for manifest in ranks),
+        awaited=_union(manifest.awaited for manifest in ranks),
+        local_directories=_union(manifest.local_directories for manifest in ranks),
     )
+
+
+def _union[T](groups: Iterable[Iterable[T]]) -> tuple[T, ...]:
+    return tuple(dict.fromkeys(item for group in groups for item in group))
 
 
 def _unmix_databases(ranks: Sequence[Manifest], *, into: dict[bytes, Entry]) -> None:
@@ -297,7 +398,8 @@ def contested(ranks: Sequence[Manifest]) -> list[bytes]:
 
 def conflicting(ranks: Sequence[Manifest]) -> list[bytes]:
     """The `contested` files, without restored databases that have journals: a reader changes those files too."""
-    paths = (entry.path for manifest in ranks for entry in (*manifest.entries, *manifest.removed) if entry.creator)
+    entries = (entry for manifest in ranks for entry in manifest.of(FileRole.WRITTEN, FileRole.DELETED))
+    paths = (entry.path for entry in entries if entry.creator)
     databases = {path.rpartition(b"-")[0] for path in paths if path.endswith(_JOURNALS)}
     restored = {database + suffix for database in databases for suffix in (b"", *_JOURNALS)}
     return [path for path in contested(ranks) if path not in restored]

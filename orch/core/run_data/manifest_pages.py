@@ -1,6 +1,6 @@
 """Reads the files of a manifest in pages, so that a manifest of millions of files is never in memory as a whole.
 
-A page is a `Manifest` with some of the `entries`, or some of the `unchanged` files. The other fields are skipped.
+A page is a `Manifest` with some of the written or the unchanged entries. The other roles and fields are skipped.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import msgpack
 import msgspec
 from msgspec.structs import replace
 
-from orch.core.run_data.manifest import Entry, Manifest, decode
+from orch.core.run_data.manifest import READABLE_LISTS, Entry, FileRole, Manifest, decode
 from orch.model.errors import BadRequest
 
 PAGE_ENTRIES = 2000
@@ -36,7 +36,7 @@ def read_pages(parts: Iterable[bytes]) -> Iterator[Manifest]:
     try:
         for _ in range(unpacker.read_map_header()):
             field = msgspec.msgpack.decode(next_values(1)[0], type=str)
-            if field in ("entries", "unchanged"):
+            if field in READABLE_LISTS:
                 count = unpacker.read_array_header()
                 for start in range(0, count, PAGE_ENTRIES):
                     yield decode(msgspec.msgpack.encode({field: next_values(min(PAGE_ENTRIES, count - start))}))
@@ -61,12 +61,11 @@ def joined(pages: Iterable[Manifest]) -> Manifest:
             size=numbers.setdefault(entry.size, entry.size),
         )
 
-    entries: list[Entry] = []
-    unchanged: list[Entry] = []
+    files: dict[FileRole, list[Entry]] = {}
     for page in pages:
-        entries += map(compact, page.entries)
-        unchanged += map(compact, page.unchanged)
-    return Manifest(entries=tuple(entries), unchanged=tuple(unchanged))
+        for role, entries in page.files.items():
+            files.setdefault(role, []).extend(map(compact, entries))
+    return Manifest(files={role: tuple(entries) for role, entries in files.items()})
 
 
 @final

@@ -16,7 +16,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from orch.core.run_data.manifest import Entry, Kind, Manifest
+from orch.core.run_data.manifest import Entry, FileRole, Kind, Manifest
 
 _SHARED: Final = 0
 """The `creator` of a file that belongs to no single rank."""
@@ -28,13 +28,13 @@ def own_part(merged: Manifest, parts: Sequence[Manifest], rank: int, ranks: int)
         entries = tuple(replace(entry, creator=_SHARED) for entry in merged.entries)
     else:
         entries = tuple(_own_entries(merged, parts, own=rank + 1))
-    return replace(merged, entries=entries)
+    return merged.with_files({FileRole.WRITTEN: entries})
 
 
 def _own_entries(merged: Manifest, parts: Sequence[Manifest], own: int) -> Iterator[Entry]:
     """Decide for each entry of the rank's part what the rank gets back. `own` is the rank as a `creator`."""
     winners = {entry.path: entry for entry in merged.entries}
-    deleted_own_paths = {entry.path for part in parts for entry in part.removed if entry.creator == own}
+    deleted_own_paths = {entry.path for part in parts for entry in part.of(FileRole.DELETED) if entry.creator == own}
     kept_by_creator = _paths_kept_by_creator(parts)
     for entry in parts[own - 1].entries:
         winner = winners.get(entry.path)

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from msgspec.structs import replace
 
-from orch.core.run_data.manifest import Entry, Kind, Manifest, Role
+from orch.core.run_data.manifest import WITH_CONTENT, Entry, FileRole, Kind, Manifest, Role
 from orch.core.run_data.places import Places, places_for
 
 Decode: TypeAlias = Callable[[bytes], str]
@@ -57,8 +57,8 @@ def overlay(trees: Iterable[Tree]) -> Tree:
 def tree_of(manifests: Iterable[Manifest], role: Role, decode: Decode) -> Tree:
     """A role's tree in the manifests of a job's tasks, oldest first."""
     manifests = list(manifests)
-    entries = (entry for manifest in manifests for entry in (*manifest.stored_entries, *manifest.removed))
-    places = places_for(entries, (entry for manifest in manifests for entry in manifest.edited))
+    entries = (entry for manifest in manifests for entry in manifest.of(*WITH_CONTENT, FileRole.DELETED))
+    places = places_for(entries, (entry for manifest in manifests for entry in manifest.of(FileRole.UNDECLARED)))
     return overlay(_tree_in(manifest, role, decode, places) for manifest in manifests)
 
 
@@ -76,7 +76,10 @@ def _tree_in(manifest: Manifest, role: Role, decode: Decode, places: Places) -> 
 
 def without_edits(manifest: Manifest) -> Manifest:
     """For a reader who may not see the upload: only the declared files, since the others may be edited uploads."""
-    return replace(manifest, edited=(), hidden_edits=len(manifest.edited)) if manifest.edited else manifest
+    if not (hidden := manifest.of(FileRole.UNDECLARED)):
+        return manifest
+    declared = manifest.with_files({FileRole.UNDECLARED: ()})
+    return replace(declared, omitted={**manifest.omitted, FileRole.UNDECLARED: len(hidden)})
 
 
 def normal_path(path: str) -> str:

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple, TypeAlias
 import msgspec
 from msgspec.structs import replace
 
-from orch.core.run_data.manifest import Entry, Kind, Manifest, entries_below
+from orch.core.run_data.manifest import Entry, FileRole, Kind, Manifest, entries_below
 from orch.model.errors import BadRequest
 
 MAX_NAMED: Final = 3
@@ -158,10 +158,12 @@ def mapped(generation: Manifest, paths: Paths) -> Manifest:
 
     old, new = (pattern_of(checkpoint) + b"/" for checkpoint in (source.checkpoint, paths.checkpoint))
     return Manifest(
-        entries=tuple(move(generation.entries)),
-        removed=tuple(move(generation.removed)),
+        files={
+            FileRole.WRITTEN: tuple(move(generation.entries)),
+            FileRole.DELETED: tuple(move(generation.of(FileRole.DELETED))),
+            FileRole.UNDECLARED: generation.of(FileRole.UNDECLARED),
+        },
         checkpoint=paths.checkpoint,
-        edited=generation.edited,
         declares=generation.declares,
         awaited=tuple(
             tuple(new + name.removeprefix(old) if name.startswith(old) else name for name in group)
@@ -172,8 +174,8 @@ def mapped(generation: Manifest, paths: Paths) -> Manifest:
 
 def with_uploaded_checkpoint(generation: Manifest) -> Manifest:
     """The generation for another run, which gets the whole checkpoint although its own upload has none of that."""
-    uploaded = entries_below(generation.unchanged, [generation.checkpoint])
-    return replace(generation, entries=(*uploaded, *generation.entries))
+    uploaded = entries_below(generation.of(FileRole.UNCHANGED), [generation.checkpoint])
+    return generation.with_files({FileRole.WRITTEN: (*uploaded, *generation.entries)})
 
 
 def relinked(generation: Manifest, local_directory: bytes) -> Manifest:
@@ -183,7 +185,7 @@ def relinked(generation: Manifest, local_directory: bytes) -> Manifest:
         path = generation.linked_path(entry)
         return replace(entry, target=local_directory + path.removeprefix(b"local")) if path else entry
 
-    return replace(generation, entries=tuple(map(relink, generation.entries)))
+    return generation.with_files({FileRole.WRITTEN: tuple(map(relink, generation.entries))})
 
 
 def overlay(upload: Manifest, generation: Manifest) -> dict[bytes, Entry]:
@@ -192,7 +194,7 @@ def overlay(upload: Manifest, generation: Manifest) -> dict[bytes, Entry]:
     for path in entries:
         if not path.startswith(b"local/"):
             raise BadRequest(f"the upload has the path {shown(path)}, which is not below local/")
-    for entry in generation.removed:
+    for entry in generation.of(FileRole.DELETED):
         if entry.path in entries and entries[entry.path].digest == entry.uploaded_digest:
             del entries[entry.path]
     directories = ancestors(entries)

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from orch.common.run_data.packing import Packer
 from orch.common.run_data.transfer import Sender
-from orch.core.run_data.manifest import Entry, Kind, Manifest
+from orch.core.run_data.manifest import Entry, FileRole, Kind, Manifest
 from orch.formats.run_data.archive_names import Archive, Head, read_archive
 from orch.model.errors import DataLost
 
@@ -34,7 +34,7 @@ def convert(layers: Sequence[Archive], get: Callable[[str], bytes], sender: Send
         raise DataLost(f"a checkpoint or output that an earlier release stored is damaged: {error}") from None
     tops = {kind: [path for path in tree if path.rpartition(b"/")[0] not in tree] for kind, tree in trees.items()}
     manifest = Manifest(
-        entries=tuple((trees["checkpoint"] | trees["output"]).values()),
+        files={FileRole.WRITTEN: tuple((trees["checkpoint"] | trees["output"]).values())},
         checkpoint=min(tops["checkpoint"], default=b""),
         outputs=tuple(tops["output"]),
     )

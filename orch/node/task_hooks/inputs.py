@@ -210,7 +210,7 @@ class InputsHook(TaskHook):
         entries = tree_entries(ranks, output)
         if long := next((entry.path for entry in entries if len(entry.path) > MAX_PATH_BYTES), None):
             raise UserError(f"the path {shown(long)} of {given.source} is longer than {MAX_PATH_BYTES} bytes")
-        check_depth(Manifest(entries=tuple(entries)))
+        check_depth(Manifest.plain(entries))
         directories = ancestors(entry.path for entry in entries)
         directories.update(entry.path for entry in entries if entry.kind is Kind.DIRECTORY)
         return [_for_all_users(entry) for entry in entries if entry.path not in directories], directories

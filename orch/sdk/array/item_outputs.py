@@ -21,7 +21,7 @@ from orch.core.run_data.item_manifests import (
     unwritten,
     with_item_names,
 )
-from orch.core.run_data.manifest import Entry, Manifest, Role
+from orch.core.run_data.manifest import LEFT_ON_NODE, Entry, Manifest, Role
 from orch.core.run_data.stored_trees import Tree, tree_of
 from orch.core.run_data.tree import is_within
 from orch.formats.run_data.listed_blocks import ListedBlocks
@@ -130,7 +130,7 @@ class ItemOutputs:
             for split, files in ((outputs_by_item, outputs), (changes_by_item, changes)):
                 by_item = split(manifest, self.declared)
                 files += (_Output(index, entry) for index in indexes for entry in by_item.get(index, ()))
-            for index_text, _, name in (decoded(path).partition("/") for path in manifest.not_stored.paths):
+            for index_text, _, name in (decoded(entry.path).partition("/") for entry in manifest.of(*LEFT_ON_NODE)):
                 self.not_stored.append(f"{name} (item {index_text})")
         return sorted(outputs, key=attrgetter("item")), sorted(changes, key=attrgetter("item"))
 
@@ -158,4 +158,4 @@ def _checked_tree(entries: Sequence[Entry]) -> Tree:
     """Raises: BadRequest for a path that leads elsewhere, which a listing may have."""
     by_path = {entry.path: entry for entry in entries}
     placed = tuple(replace(by_path[path], path=_CODE + path) for path in sorted(by_path))
-    return tree_of([manifests.decode(manifests.encode(Manifest(entries=placed)))], Role.ITEM, decoded)
+    return tree_of([manifests.decode(manifests.encode(Manifest.plain(placed)))], Role.ITEM, decoded)

@@ -17,7 +17,7 @@ import msgspec
 
 from orch.common.run_data.transfer import read_generation
 from orch.core.run_data.data_trees import root_of_output, subtree, tree_entries
-from orch.core.run_data.manifest import Entry, Kind
+from orch.core.run_data.manifest import Entry, FileRole, Kind
 from orch.model.errors import BadRequest, Conflict, NotFound, OrchError, UserError
 from orch.model.run_data.data_info import DataInfo, DataVersionInfo
 from orch.model.run_data.data_refs import DataRef, OutputRef, check_name, parse_source
@@ -242,7 +242,7 @@ def _output_files(client: Client, output: OutputRef) -> Sequence[Entry]:
     files = subtree(generation, root_of_output(generation, output.output))
     if not files.file_bytes:
         raise BadRequest(f"the run wrote no data to {output}")
-    if uploaded := [decoded(entry.path) for entry in files.unchanged if entry.kind is not Kind.DIRECTORY]:
+    if uploaded := [decoded(entry.path) for entry in files.of(FileRole.UNCHANGED) if entry.kind is not Kind.DIRECTORY]:
         log.warning("Not in the version, because the run did not write them: %s", listed(uploaded))
     return files.entries
 

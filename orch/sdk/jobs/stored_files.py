@@ -14,7 +14,7 @@ import msgspec
 from orch.common.run_data.remote import Remote
 from orch.common.run_data.transfer import read_ranks
 from orch.core.run_data.current_files import JobFiles, chosen_files, current_files, first_part
-from orch.core.run_data.manifest import Entry, Kind, Role, local_path
+from orch.core.run_data.manifest import LEFT_ON_NODE, Entry, FileRole, Kind, Role, local_path
 from orch.core.run_data.stored_trees import PathIndex, Tree, is_at_or_below, normal_path, overlay, tree_of
 from orch.model.errors import BadRequest, DataLost, Forbidden, NotFound, OrchError
 from orch.model.run_data.data_refs import ITEMS, Publish
@@ -242,7 +242,7 @@ class _Stored:
     @property
     def _hidden_count(self) -> int:
         """How many files the API has left out for this token."""
-        return sum(manifest.hidden_edits for manifest in self._files.manifests)
+        return sum(manifest.omitted.get(FileRole.UNDECLARED, 0) for manifest in self._files.manifests)
 
     def _check_hidden(self, missing: str) -> None:
         """Raises: Forbidden if what is missing may be among the hidden files."""
@@ -297,7 +297,7 @@ class _Stored:
 
     @cached_property
     def _not_stored(self) -> list[str]:
-        paths = (path for manifest in self._files.manifests for path in manifest.not_stored.paths)
+        paths = (entry.path for manifest in self._files.manifests for entry in manifest.of(*LEFT_ON_NODE))
         of_items = self._items.not_stored if self._items else []
         return [*dict.fromkeys(decoded(_name_on_node(path)) for path in paths), *of_items]
 
@@ -325,7 +325,7 @@ class _Stored:
         manifests = self._files.manifests
         names = [name for name in self._not_stored if not any(is_at_or_below(name, path) for path in besides)]
         if names:
-            unnamed = sum(manifest.not_stored.total - len(manifest.not_stored.paths) for manifest in manifests)
+            unnamed = sum(manifest.omitted.get(role, 0) for manifest in manifests for role in LEFT_ON_NODE)
             yield f"Created, changed or deleted only on the node: {listed(names, len(names) + unnamed)}"
         if hidden := self._hidden_count:
             yield f"The run edited or created {hidden} other file(s), which only a token with read-fs may download"

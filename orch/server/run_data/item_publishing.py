@@ -87,14 +87,14 @@ def _joined(job: Job, publish: Publish, outputs: Sequence[tuple[int, Entry]]) ->
     own = [
         (index, entry)
         for index in sorted(by_item)
-        for entry in published_tree(Manifest(entries=tuple(by_item[index])), root).entries
+        for entry in published_tree(Manifest.plain(by_item[index]), root).entries
     ]
     if isinstance(kind := kind_of(job), ArrayRun) and kind.item_directories:
         entries = [replace(entry, path=b"item-%d/%s" % (index, entry.path)) for index, entry in own]
     else:
         entries, _ = with_item_names(own)
     by_path = {entry.path: entry for entry in entries}
-    joined = Manifest(entries=tuple(by_path[path] for path in sorted(by_path)))
+    joined = Manifest.plain(by_path[path] for path in sorted(by_path))
     if not joined.file_bytes:
         raise BadRequest(f'no item wrote data to {_root(publish)}, which the array must publish as "{publish.name}"')
     return joined

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from orch.core.run_data import index_objects
 from orch.core.run_data import manifest as manifests
+from orch.core.run_data.manifest import FileRole
 from orch.core.state.run_data import stored
 from orch.core.state.snapshot import Snapshot
 from orch.model.run_data.segments import STRIDE
@@ -22,12 +23,14 @@ from orch.sim.checkers import Violation
 def new_record(serial: int, contents: Mapping[bytes, bytes], **fields: Any) -> DataRecord:
     """A record whose manifest has a file for each chunk, and a serial number."""
     entries = (manifests.Entry(digest.hex().encode(), size=len(one), chunks=digest) for digest, one in contents.items())
-    data = manifests.encode(manifests.Manifest(entries=tuple(entries), left_count=serial))
+    data = manifests.encode(
+        manifests.Manifest(files={FileRole.WRITTEN: tuple(entries)}, omitted={FileRole.LEFT_NEW: serial})
+    )
     return DataRecord(content=Content(size=len(data), inline=data), needs=b"".join(contents), **fields)
 
 
 def serial_of(record: DataRecord) -> int:
-    return manifests.decode(record.content.inline).left_count
+    return manifests.decode(record.content.inline).omitted.get(FileRole.LEFT_NEW, 0)
 
 
 def digests_of(record: DataRecord) -> list[bytes]:

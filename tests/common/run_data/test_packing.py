@@ -9,7 +9,7 @@ from orch.common.run_data import packing, transfer
 from orch.common.run_data.packing import FileShrank, Packer, Salvage, digest_of_file, unpack
 from orch.common.run_data.transfer import Sender, read_content, read_files
 from orch.core.run_data.chunks import digest_of
-from orch.core.run_data.manifest import Entry, Manifest
+from orch.core.run_data.manifest import Entry, FileRole, Manifest
 from orch.core.run_data.reuse import PackedFiles
 from orch.model.errors import BadRequest
 from orch.model.run_data.stored import split_digests
@@ -115,7 +115,15 @@ def test_a_stored_small_file_is_not_packed_again_and_counts_as_done():
 
 def test_a_record_needs_the_chunks_of_its_unchanged_and_edited_files_and_each_rank_is_read():
     written, unchanged, edited = (Entry(name, size=1, chunks=digest_of(name)) for name in (b"a", b"b", b"c"))
-    ranks, store = [Manifest(entries=(written,), unchanged=(unchanged,), edited=(edited,)), Manifest()], Memory()
+    ranks, store = (
+        [
+            Manifest(
+                files={FileRole.WRITTEN: (written,), FileRole.UNCHANGED: (unchanged,), FileRole.UNDECLARED: (edited,)}
+            ),
+            Manifest(),
+        ],
+        Memory(),
+    )
     with Sender(store) as sender:
         records = [sender.finish(manifest, "generation", "g") for manifest in ranks]
     assert split_digests(records[0].needs) == [written.chunks, unchanged.chunks, edited.chunks]

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from orch.core.run_data import lineage
 from orch.core.run_data.cuts import Coordinator
 from orch.core.run_data.lineage import UNDECLARED, Lineage, Moment, Stop, tree_digest
-from orch.core.run_data.manifest import Entry, Kind, Manifest
+from orch.core.run_data.manifest import Entry, FileRole, Kind, Manifest
 from orch.core.run_data.pacing import Pacer, Timing
 from orch.core.run_data.protocol import CutReport, Stage
 from orch.core.run_data.saves import Activity, GoodFiles, Observation, Probe
@@ -19,15 +19,15 @@ SUSPECT = Lineage(suspicion="earlier", awaited=((b"a",),))
 
 
 @cases(
-    "fields",
-    deleted_upload=({"removed": (Entry(b"b"),)}),
-    edited_upload=({"edited": (Entry(b"b", uploaded_digest=b"x"),)}),
-    other_content=({"entries": (Entry(b"a", digest=b"x"),)}),
-    other_link_target=({"entries": (Entry(b"a", target=b"x"),)}),
+    "files",
+    deleted_upload=({FileRole.DELETED: (Entry(b"b"),)}),
+    edited_upload=({FileRole.UNDECLARED: (Entry(b"b", uploaded_digest=b"x"),)}),
+    other_content=({FileRole.WRITTEN: (Entry(b"a", digest=b"x"),)}),
+    other_link_target=({FileRole.WRITTEN: (Entry(b"a", target=b"x"),)}),
 )
-def test_files_are_no_repeat_with(fields):
-    base = Manifest(entries=(Entry(b"a"),))
-    assert tree_digest(replace(base, **fields)) != tree_digest(base)
+def test_files_are_no_repeat_with(files):
+    base = Manifest.plain([Entry(b"a")])
+    assert tree_digest(base.with_files(files)) != tree_digest(base)
 
 
 def test_lineage_keeps_the_stored_names_of_release_0_5():

@@ -5,7 +5,7 @@ import zlib
 from msgspec.structs import replace
 
 from orch.core.run_data import index_objects
-from orch.core.run_data.manifest import Entry, Manifest
+from orch.core.run_data.manifest import Entry, FileRole, Manifest
 from orch.model.run_data.segments import Use
 from tests.core.run_data.builders import chunk, member, record, segment
 
@@ -35,6 +35,8 @@ def test_only_the_manifest_of_a_record_tells_its_addresses():
     first, row, second = member(0), chunk(9), member(1)
     files = [Entry(b"f", chunks=one.digest) for one in (first, row, second)]
     folded = record("r", first, row, second)
-    addresses = index_objects.addresses_in(folded, Manifest(entries=tuple(files[:2]), edited=(files[2],)))
+    addresses = index_objects.addresses_in(
+        folded, Manifest(files={FileRole.WRITTEN: tuple(files[:2]), FileRole.UNDECLARED: (files[2],)})
+    )
     assert addresses == {first.digest: first.address, second.digest: second.address}
-    assert index_objects.addresses_in(folded, Manifest(entries=tuple(reversed(files)))) == {}
+    assert index_objects.addresses_in(folded, Manifest.plain(reversed(files))) == {}

@@ -4,7 +4,7 @@ import pytest
 
 from orch.core.run_data.data_trees import subtree
 from orch.core.run_data.input_links import linked_files, with_files, with_item_files
-from orch.core.run_data.manifest import Entry, Kind, Manifest
+from orch.core.run_data.manifest import Entry, FileRole, Kind, Manifest
 from orch.model.errors import BadRequest
 
 
@@ -23,7 +23,7 @@ INPUT = [
 
 
 def published(target):
-    manifest = Manifest(entries=(link(b"local/out/x", target),), local_directories=(b"/local",))
+    manifest = Manifest(files={FileRole.WRITTEN: (link(b"local/out/x", target),)}, local_directories=(b"/local",))
     found = linked_files(manifest, b"local/out", [b"local/in"], lambda _: {entry.path: entry for entry in INPUT})
     entries = subtree(with_files(manifest, found.get(b"local/in", ())), b"local/out").entries
     return {entry.path: entry.target or entry.size for entry in entries if entry.kind is not Kind.DIRECTORY}
@@ -47,7 +47,7 @@ def test_any_other_link_out_of_the_directory_is_rejected(target):
 
 def test_an_items_published_links_are_resolved_where_the_item_made_them():
     links = (link(b"0/out/a", b"../in/f"), link(b"12/out/b", b"/local/code/in/f"), link(b"12/logs/c", b"../in/f"))
-    batch = Manifest(entries=links, local_directories=(b"/local",))
+    batch = Manifest(files={FileRole.WRITTEN: links}, local_directories=(b"/local",))
 
     def files_for(original):
         found = linked_files(original, b"local/code/out", [b"local/code/in"], lambda _: {b"f": Entry(b"f", size=3)})
@@ -59,7 +59,7 @@ def test_an_items_published_links_are_resolved_where_the_item_made_them():
 
 def test_directories_that_link_to_each_other_are_copied_once():
     entries = [Entry(b"a", Kind.DIRECTORY), Entry(b"a/file", size=1), link(b"a/b", b"../b"), link(b"b/a", b"../a")]
-    manifest = Manifest(entries=(link(b"local/out/x", b"../in/a"),))
+    manifest = Manifest.plain([link(b"local/out/x", b"../in/a")])
     found = linked_files(manifest, b"local/out", [b"local/in"], lambda _: {entry.path: entry for entry in entries})
     assert {entry.path.removeprefix(b"local/out/"): entry.kind for entry in found[b"local/in"]} == {
         b"x": Kind.DIRECTORY,
@@ -71,17 +71,22 @@ def test_directories_that_link_to_each_other_are_copied_once():
 
 def test_a_link_takes_its_files_only_from_the_input_that_it_leads_into():
     uploaded = link(b"local/out/x", b"../b/f")
-    manifest = Manifest(unchanged=(uploaded,))
+    manifest = Manifest(files={FileRole.UNCHANGED: (uploaded,)})
     files = {b"f": Entry(b"f", size=3, target=b"hard link")}
     found = linked_files(manifest, b"local/out", [b"local/a", b"local/b"], lambda _: files)
     assert found == {b"local/b": [Entry(b"local/out/x", size=3)]}
-    assert with_files(manifest, found[b"local/b"]) == Manifest(entries=(Entry(b"local/out/x", size=3),))
+    assert with_files(manifest, found[b"local/b"]) == Manifest.plain([Entry(b"local/out/x", size=3)])
 
 
 def test_a_linked_file_says_nothing_about_its_earlier_run_and_other_uploads_stay():
-    manifest = Manifest(entries=(link(b"local/out/x", b"../in/f"),), unchanged=(Entry(b"local/out/kept"),))
+    manifest = Manifest(
+        files={FileRole.WRITTEN: (link(b"local/out/x", b"../in/f"),), FileRole.UNCHANGED: (Entry(b"local/out/kept"),)}
+    )
     files = {b"f": Entry(b"f", mode=0o700, uploaded_digest=b"u", is_restored=True, creator=2)}
     found = linked_files(manifest, b"local/out", [b"local/in"], lambda _: files)
     assert with_files(manifest, found[b"local/in"]) == Manifest(
-        entries=(Entry(b"local/out/x", mode=0o700),), unchanged=manifest.unchanged
+        files={
+            FileRole.WRITTEN: (Entry(b"local/out/x", mode=0o700),),
+            FileRole.UNCHANGED: manifest.of(FileRole.UNCHANGED),
+        }
     )

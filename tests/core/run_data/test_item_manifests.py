@@ -1,12 +1,12 @@
 """The outputs of an array's items in one directory."""
 
 from orch.core.run_data.item_manifests import outputs_by_item, with_item_names, with_worker_names
-from orch.core.run_data.manifest import Entry, Kind, Manifest
+from orch.core.run_data.manifest import Entry, FileRole, Kind, Manifest
 
 
 def test_only_declared_paths_below_an_index_are_outputs():
     paths = (b"i/x/out", b"i/1/outside", b"i/" + b"9" * 20 + b"/out", b"i/1/out/a", b"i/12/out")
-    outputs = outputs_by_item(Manifest(entries=tuple(map(Entry, paths))), ["out"], b"i/")
+    outputs = outputs_by_item(Manifest.plain(map(Entry, paths)), ["out"], b"i/")
     assert outputs == {1: [Entry(b"out/a")], 12: [Entry(b"out")]}
 
 
@@ -30,10 +30,10 @@ def test_a_new_name_avoids_an_implied_directory_and_a_link_follows_only_its_own_
 
 def test_each_version_of_a_file_that_several_workers_wrote_has_its_own_name():
     def worker(rows):
-        return Manifest(edited=(Entry(b"base", digest=b"same"), Entry(b"rows.csv", digest=rows)))
+        return Manifest(files={FileRole.UNDECLARED: (Entry(b"base", digest=b"same"), Entry(b"rows.csv", digest=rows))})
 
     named = with_worker_names([worker(b"1"), Manifest(), worker(b"2")])
-    assert [[entry.path for entry in files.edited] for files in named] == [
+    assert [[entry.path for entry in files.of(FileRole.UNDECLARED)] for files in named] == [
         [b"base", b"rows.worker-0.csv"],
         [],
         [b"base", b"rows.worker-1.csv"],

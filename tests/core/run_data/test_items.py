@@ -60,7 +60,7 @@ def test_an_item_without_a_stored_checkpoint_has_started_with_the_uploaded_files
 
 def test_a_generation_has_the_files_under_the_items_index():
     paths = [b"local/code/ckpt/step", b"local/code/ckpt2", b"local/code/out/a", b"local/code/out/uploaded"]
-    files = Manifest(entries=tuple(map(Entry, paths)))
+    files = Manifest.plain(map(Entry, paths))
     stored = items.item_generation(files, items.Item(2, 7, b"local/code/ckpt"), [b"local/code/out/a"])
     names = [entry.path for entry in stored.entries if not entry.target]
     assert names == [b"local/checkpoint/item-7/step", b"interrupted/7/out/a"]
@@ -71,6 +71,6 @@ def test_a_generation_has_the_files_under_the_items_index():
 def test_an_attempts_files_return_to_their_paths(rivals):
     paths = [b"local/code/out/a", b"local/home/a", b"local/a", b"local/results/a", *rivals]
     item = items.Item(2, 7, b"local/code/ckpt")
-    stored = items.item_generation(Manifest(entries=tuple(map(Entry, paths))), item, paths)
+    stored = items.item_generation(Manifest.plain(map(Entry, paths)), item, paths)
     assert len({entry.path for entry in stored.entries}) == len(stored.entries)
     assert [entry.path for entry in items.attempt_files(stored, item)] == paths

@@ -7,7 +7,9 @@ import pytest
 from blake3 import blake3
 
 from orch.core.run_data.manifest import (
+    WITH_CONTENT,
     Entry,
+    FileRole,
     Kind,
     Manifest,
     Role,
@@ -20,17 +22,50 @@ from orch.core.run_data.manifest import (
     merge,
 )
 from orch.model.errors import BadRequest
+from tests.support.manifests import from_stored, paths_in
 
 
 def with_entry(**fields):
-    return Manifest(entries=(Entry(b"a", **fields),))
+    return Manifest.plain([Entry(b"a", **fields)])
 
 
 def test_stored_manifests_keep_the_meaning_of_their_omitted_fields():
     manifest = decode(msgspec.msgpack.encode({"version": 1, "entries": [[b"f"], [b"d", 1], [b"l", 2]]}))
     assert [entry.kind for entry in manifest.entries] == [Kind.FILE, Kind.DIRECTORY, Kind.SYMLINK]
     assert manifest.entries[0] == Entry(b"f", 0, 0o644, 0, 0, b"", b"", 0, 0, 0, b"", b"", False, 0)
-    assert not (manifest.left_count or manifest.hidden_edits or manifest.unstored_count or manifest.declares)
+    assert not (manifest.omitted or manifest.declares)
+
+
+def test_each_stored_list_has_its_role_and_is_written_back_unchanged():
+    stored = {
+        "version": 1,
+        "entries": [Entry(b"out/new")],
+        "removed": [Entry(b"out/old")],
+        "checkpoint": b"c",
+        "outputs": [b"out"],
+        "left": [b"../large"],
+        "left_count": 3,
+        "unchanged": [Entry(b"out/readme")],
+        "edited": [Entry(b"plot")],
+        "hidden_edits": 4,
+        "unstored": [b"data"],
+        "unstored_count": 6,
+        "local_directories": [b"/local"],
+        "declares": True,
+        "awaited": [[b"c/N"]],
+        "has_only_published": True,
+    }
+    manifest = from_stored(**stored)
+    assert {role: paths_in(manifest, role) for role in FileRole} == {
+        FileRole.WRITTEN: (b"out/new",),
+        FileRole.DELETED: (b"out/old",),
+        FileRole.UNCHANGED: (b"out/readme",),
+        FileRole.UNDECLARED: (b"plot",),
+        FileRole.LEFT_NEW: (b"../large",),
+        FileRole.LEFT_CHANGED: (b"data",),
+    }
+    assert manifest.omitted == {FileRole.LEFT_NEW: 2, FileRole.UNDECLARED: 4, FileRole.LEFT_CHANGED: 5}
+    assert encode(manifest) == msgspec.msgpack.encode(stored)
 
 
 def test_the_digest_of_a_single_block_is_that_of_the_file():
@@ -62,7 +97,7 @@ def test_the_limits_of_an_entry(valid, invalid):
 @pytest.mark.parametrize("version", [0, 2])
 def test_another_format_is_rejected(version):
     with pytest.raises(BadRequest, match=f"has format {version}"):
-        decode(encode(Manifest(version=version)))
+        from_stored(version=version)
 
 
 def test_a_download_names_a_file_from_the_working_directory():
@@ -84,7 +119,7 @@ def test_a_download_names_a_file_from_the_working_directory():
 )
 def test_which_rank_decides_about_a_path(actions, creator, winner):
     ranks = [
-        Manifest(removed=(Entry(b"a"),))
+        Manifest(files={FileRole.DELETED: (Entry(b"a"),)})
         if action == "delete"
         else with_entry(size=rank, digest=bytes([rank]), is_restored=action == "keep", creator=creator)
         for rank, action in enumerate(actions.split())
@@ -92,51 +127,73 @@ def test_which_rank_decides_about_a_path(actions, creator, winner):
     merged = merge(ranks)
     kept = [(entry.size, entry.creator) for entry in merged.entries]
     assert kept == ([] if winner is None else [(winner, creator or winner + 1)])
-    assert bool(merged.removed) == (winner is None)
+    assert bool(merged.of(FileRole.DELETED)) == (winner is None)
     assert contested(ranks) == [b"a"] * (actions.count("write") > 1)
 
 
 def test_an_upload_is_unchanged_only_if_no_rank_has_touched_the_file():
     written, deleted, kept = map(Entry, (b"a", b"b", b"c"))
-    first = Manifest(checkpoint=b"first", unchanged=(written, deleted, kept), edited=(Entry(b"e", size=1),))
-    merged = merge([first, Manifest(entries=(written,), removed=(deleted,), edited=(Entry(b"e", size=2),))])
-    assert (merged.checkpoint, merged.unchanged, merged.edited) == (b"first", (kept,), first.edited)
+    first = Manifest(
+        files={FileRole.UNCHANGED: (written, deleted, kept), FileRole.UNDECLARED: (Entry(b"e", size=1),)},
+        checkpoint=b"first",
+    )
+    merged = merge(
+        [
+            first,
+            Manifest(
+                files={
+                    FileRole.WRITTEN: (written,),
+                    FileRole.DELETED: (deleted,),
+                    FileRole.UNDECLARED: (Entry(b"e", size=2),),
+                }
+            ),
+        ]
+    )
+    assert (merged.checkpoint, merged.of(FileRole.UNCHANGED), merged.of(FileRole.UNDECLARED)) == (
+        b"first",
+        (kept,),
+        first.of(FileRole.UNDECLARED),
+    )
 
 
-@pytest.mark.parametrize("field", ["entries", "unchanged", "edited", "removed"])
-def test_no_list_of_a_manifest_leaves_its_directory_or_misstates_a_size(field):
-    for entry in [Entry(b"../up")] + [Entry(b"a", size=1)] * (field != "removed"):
+@pytest.mark.parametrize("role", [*WITH_CONTENT, FileRole.DELETED])
+def test_no_entry_of_a_manifest_leaves_its_directory_or_misstates_a_size(role):
+    for entry in [Entry(b"../up")] + [Entry(b"a", size=1)] * (role is not FileRole.DELETED):
         with pytest.raises(BadRequest):
-            decode(encode(Manifest(**{field: (entry,)})))
+            decode(encode(Manifest(files={role: (entry,)})))
 
 
 def test_a_merge_keeps_what_each_rank_says_about_its_files():
-    first = Manifest(awaited=((b"a",),), unstored=(b"a", b"b"), unstored_count=2, local_directories=(b"/a",))
+    a, b, c = map(Entry, (b"a", b"b", b"c"))
+    first = Manifest(
+        files={FileRole.LEFT_CHANGED: (a, b)},
+        omitted={FileRole.LEFT_NEW: 1, FileRole.LEFT_CHANGED: 2},
+        awaited=((b"a",),),
+        local_directories=(b"/a",),
+    )
     second = Manifest(
-        awaited=((b"a",), (b"b",)), unstored=(b"b", b"c"), unstored_count=2, local_directories=(b"/b",), hidden_edits=4
+        files={FileRole.LEFT_CHANGED: (b, c), FileRole.UNDECLARED: (a,)},
+        omitted={FileRole.LEFT_NEW: 2, FileRole.LEFT_CHANGED: 7, FileRole.UNDECLARED: 4},
+        awaited=((b"a",), (b"b",)),
+        local_directories=(b"/b",),
     )
     assert merge([first, second]) == Manifest(
+        files={FileRole.LEFT_CHANGED: (a, b, c), FileRole.UNDECLARED: (a,)},
+        omitted={FileRole.LEFT_NEW: 3, FileRole.LEFT_CHANGED: 7, FileRole.UNDECLARED: 4},
         awaited=second.awaited,
-        unstored=(b"a", b"b", b"c"),
-        unstored_count=3,
         local_directories=(b"/a", b"/b"),
-        hidden_edits=4,
     )
-    assert merge([first, Manifest(unstored_count=9, edited=(Entry(b"e"),))]).unstored_count == 9
-    assert merge([first, Manifest(edited=(Entry(b"e"),))]).edited == (Entry(b"e"),)
 
 
 def test_a_directory_with_the_name_of_a_database_displaces_no_file():
-    ranks = [Manifest(entries=(Entry(b"a", Kind.DIRECTORY),)), Manifest(entries=(Entry(b"a-wal"),))]
+    ranks = [Manifest.plain([Entry(b"a", Kind.DIRECTORY)]), Manifest.plain([Entry(b"a-wal")])]
     assert {entry.path for entry in merge(ranks).entries} == {b"a", b"a-wal"}
 
 
 @pytest.mark.parametrize("creator", [0, 1])
 def test_ranks_conflict_unless_they_have_opened_a_restored_database(creator):
     paths = (b"db", b"db-wal", b"rows")
-    ranks = [
-        Manifest(entries=tuple(Entry(path, digest=text, creator=creator) for path in paths)) for text in (b"a", b"b")
-    ]
+    ranks = [Manifest.plain(Entry(path, digest=text, creator=creator) for path in paths) for text in (b"a", b"b")]
     assert conflicting(ranks) == list(paths[2:] if creator else paths)
 
 
@@ -150,12 +207,14 @@ def paths_by_role(read):
 
 def test_each_file_of_a_generation_has_a_role():
     generation = Manifest(
+        files={
+            FileRole.WRITTEN: (Entry(b"c/step"), Entry(b"out/score")),
+            FileRole.UNCHANGED: (Entry(b"c/base"), Entry(b"out/readme")),
+            FileRole.DELETED: (Entry(b"out/old"),),
+            FileRole.UNDECLARED: (Entry(b"plot"),),
+        },
         checkpoint=b"c",
         outputs=(b"out",),
-        entries=(Entry(b"c/step"), Entry(b"out/score")),
-        unchanged=(Entry(b"c/base"), Entry(b"out/readme")),
-        removed=(Entry(b"out/old"),),
-        edited=(Entry(b"plot"),),
     )
     assert paths_by_role(partial(files, generation)) == {
         "checkpoint": [b"c/step", b"c/base"],
@@ -169,7 +228,11 @@ def test_each_file_of_a_generation_has_a_role():
 
 
 def test_without_declared_outputs_all_new_and_changed_files_are_outputs():
-    plain = Manifest(edited=(Entry(b"plot"),))
+    plain = Manifest(files={FileRole.UNDECLARED: (Entry(b"plot"),)})
     assert paths_by_role(partial(files, plain)) == {"checkpoint": [], "outputs": [b"plot"], "changes": []}
-    publishing = Manifest(entries=(Entry(b"m"),), outputs=(b"m",), has_only_published=True, edited=plain.edited)
+    publishing = Manifest(
+        files={FileRole.WRITTEN: (Entry(b"m"),), FileRole.UNDECLARED: plain.of(FileRole.UNDECLARED)},
+        outputs=(b"m",),
+        has_only_published=True,
+    )
     assert paths_by_role(partial(files, publishing)) == {"checkpoint": [], "outputs": [b"m", b"plot"], "changes": []}

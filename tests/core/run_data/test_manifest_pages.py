@@ -3,10 +3,11 @@
 import random
 from contextlib import suppress
 
+import msgspec
 import pytest
 
 from orch.core.run_data import manifest_pages
-from orch.core.run_data.manifest import Entry, Manifest, decode, encode
+from orch.core.run_data.manifest import Entry, FileRole, Manifest, decode, encode
 from orch.core.run_data.manifest_pages import joined, read_pages
 from orch.model.errors import BadRequest
 
@@ -15,7 +16,14 @@ def files(prefix, count):
     return tuple(Entry(b"%b%d" % (prefix, n), size=600, chunks=bytes(32), offset=600 * n) for n in range(count))
 
 
-WHOLE = Manifest(entries=files(b"new", 7), removed=files(b"gone", 2), unchanged=files(b"old", 3), edited=files(b"e", 1))
+WHOLE = Manifest(
+    files={
+        FileRole.WRITTEN: files(b"new", 7),
+        FileRole.DELETED: files(b"gone", 2),
+        FileRole.UNCHANGED: files(b"old", 3),
+        FileRole.UNDECLARED: files(b"e", 1),
+    }
+)
 
 
 @pytest.fixture(autouse=True)
@@ -28,11 +36,13 @@ def test_the_pages_have_the_files_and_nothing_else_wherever_the_parts_end(size):
     data = encode(WHOLE)
     pages = list(read_pages([b"", *(data[start : start + size] for start in range(0, len(data), size))]))
     assert [len(page.stored_entries) for page in pages] == [3, 3, 1, 3]
-    assert joined(pages) == Manifest(entries=WHOLE.entries, unchanged=WHOLE.unchanged)
+    assert joined(pages) == Manifest(
+        files={FileRole.WRITTEN: WHOLE.entries, FileRole.UNCHANGED: WHOLE.of(FileRole.UNCHANGED)}
+    )
 
 
 def test_a_page_needs_only_the_parts_up_to_its_end():
-    data = encode(Manifest(entries=files(b"f", 100)))
+    data = encode(Manifest.plain(files(b"f", 100)))
     parts = iter([data[:500], data[500:]])
     next(read_pages(parts))
     assert list(parts) == [data[500:]]
@@ -50,9 +60,9 @@ def test_joined_entries_share_equal_values():
         (encode(WHOLE)[:-30], "malformed"),
         (b"\x81\x01\x01", "malformed"),
         (b"\x81\xa1x" + b"\x91" * 5000, "malformed"),
-        (encode(Manifest(version=2)), "upgrade orch"),
-        (encode(Manifest(unchanged=(Entry(b"../up"),))), "invalid path"),
-        (encode(Manifest(entries=(Entry(b"short", size=1),))), "do not match"),
+        (msgspec.msgpack.encode({"version": 2}), "upgrade orch"),
+        (encode(Manifest(files={FileRole.UNCHANGED: (Entry(b"../up"),)})), "invalid path"),
+        (encode(Manifest.plain([Entry(b"short", size=1)])), "do not match"),
     ],
 )
 def test_a_bad_manifest_is_rejected(data, message):
@@ -69,6 +79,6 @@ def test_a_damaged_manifest_is_rejected_or_read_as_decode_reads_it():
         with suppress(BadRequest):
             paged = joined(read_pages([bytes(data)]))
             whole = decode(bytes(data))
-            assert (paged.entries, paged.unchanged) == (whole.entries, whole.unchanged)
+            assert (paged.entries, paged.of(FileRole.UNCHANGED)) == (whole.entries, whole.of(FileRole.UNCHANGED))
             compared += 1
     assert compared > 100

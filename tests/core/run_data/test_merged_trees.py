@@ -5,7 +5,7 @@ import pytest
 from orch.core.run_data import tree
 from orch.core.run_data.data_trees import subtree, tree_entries
 from orch.core.run_data.item_manifests import outputs_by_item, with_item_names
-from orch.core.run_data.manifest import Entry, Kind, Manifest, contested, merge
+from orch.core.run_data.manifest import Entry, FileRole, Kind, Manifest, contested, merge
 from orch.core.run_data.own_files import own_part
 from orch.model.errors import BadRequest
 
@@ -13,10 +13,8 @@ from orch.model.errors import BadRequest
 def rank(number, creator, written="", kept=""):
     """Each file's size is the number of its rank."""
     names = (written + " " + kept).split()
-    return Manifest(
-        entries=tuple(
-            Entry(name.encode(), size=number, is_restored=name in kept.split(), creator=creator) for name in names
-        )
+    return Manifest.plain(
+        Entry(name.encode(), size=number, is_restored=name in kept.split(), creator=creator) for name in names
     )
 
 
@@ -46,9 +44,7 @@ def test_a_database_without_its_creator_is_merged_file_by_file(creator):
 @pytest.mark.parametrize("creators", [(1, 2), (1, 1), (2, 2)])
 def test_restored_files_stay_contested_only_if_each_rank_keeps_its_own_version(digests, creators):
     entries = [Entry(b"f", digest=digests[at : at + 1], is_restored=True, creator=creators[at]) for at in (0, 1)]
-    assert bool(contested([Manifest(entries=(entry,)) for entry in entries])) == (
-        creators == (1, 2) and digests != b"aa"
-    )
+    assert bool(contested([Manifest.plain([entry]) for entry in entries])) == (creators == (1, 2) and digests != b"aa")
 
 
 @pytest.mark.parametrize("ranks", [1, 3])
@@ -62,7 +58,9 @@ def test_after_a_change_of_the_size_every_rank_gets_every_file(ranks):
 
 def test_an_absolute_link_into_the_task_becomes_relative():
     def linked(path):
-        return Manifest(entries=(Entry(path, Kind.SYMLINK, target=b"/t/code/out/w"),), local_directories=(b"/t",))
+        return Manifest(
+            files={FileRole.WRITTEN: (Entry(path, Kind.SYMLINK, target=b"/t/code/out/w"),)}, local_directories=(b"/t",)
+        )
 
     ((link,),) = outputs_by_item(linked(b"7/out/a/last"), ["out"]).values()
     assert link.target == subtree(linked(b"local/code/out/a/last"), b"local/code/out").entries[0].target == b"../w"
@@ -74,7 +72,7 @@ def test_without_an_output_a_reader_gets_the_whole_tree():
 
 
 def test_each_implied_directory_counts_once_against_the_length_of_the_paths(monkeypatch):
-    upload = Manifest(entries=(Entry(b"a", Kind.DIRECTORY), Entry(b"a/b/c/d/e/f/x"), Entry(b"a/b/y")))
+    upload = Manifest.plain((Entry(b"a", Kind.DIRECTORY), Entry(b"a/b/c/d/e/f/x"), Entry(b"a/b/y")))
     monkeypatch.setattr(tree, "IMPLIED_BYTES", 16)
     tree.check_depth(upload)
     monkeypatch.setattr(tree, "IMPLIED_BYTES", 15)

@@ -2,20 +2,20 @@
 
 import pytest
 
-from orch.core.run_data.manifest import Entry, Kind, Manifest, merge
+from orch.core.run_data.manifest import Entry, FileRole, Kind, Manifest, merge
 from orch.core.run_data.own_files import own_part
 
 
 def kept(creator, kind=Kind.FILE):
-    return Manifest(entries=(Entry(b"a", kind, digest=b"old", is_restored=True, creator=creator),))
+    return Manifest.plain([Entry(b"a", kind, digest=b"old", is_restored=True, creator=creator)])
 
 
 def written(creator, digest=b"new"):
-    return Manifest(entries=(Entry(b"a", digest=digest, creator=creator),))
+    return Manifest.plain([Entry(b"a", digest=digest, creator=creator)])
 
 
 def deleted(creator):
-    return Manifest(removed=(Entry(b"a", creator=creator),))
+    return Manifest(files={FileRole.DELETED: (Entry(b"a", creator=creator),)})
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from orch.core.run_data import lineage
 from orch.core.run_data.lineage import Lineage, Moment, tree_digest
-from orch.core.run_data.manifest import Entry, Kind, Manifest
+from orch.core.run_data.manifest import Entry, FileRole, Kind, Manifest
 from orch.core.run_data.tree import Status
 from orch.model.run_data.generations import generation_id
 from orch.model.run_data.stored import DataRecord, Part
@@ -14,7 +14,7 @@ from orch.model.run_data.stored import DataRecord, Part
 @pytest.mark.parametrize("kind", Kind)
 def test_the_digest_of_a_tree_ignores_packing_and_the_times_of_directories(kind):
     def digest(*others, **fields):
-        return tree_digest(Manifest(entries=(*others, Entry(b"a", kind, **fields)), checkpoint=b"c"))
+        return tree_digest(Manifest(files={FileRole.WRITTEN: (*others, Entry(b"a", kind, **fields))}, checkpoint=b"c"))
 
     assert digest() == digest(Entry(b"c", Kind.DIRECTORY), chunks=b"other", offset=1)
     assert digest(mode=0) != digest() != digest(Entry(b"c/w"))
@@ -60,7 +60,7 @@ def test_progress_counts_from_the_first_change_of_this_start():
 
 def test_a_restore_takes_all_that_the_generation_says_about_its_files():
     generation = (DataRecord(name="g", part=Part(suspicion="cut off", origin="failure", is_torn=True)),)
-    manifest = Manifest(entries=(Entry(b"w"),), awaited=((b"w",),))
+    manifest = Manifest(files={FileRole.WRITTEN: (Entry(b"w"),)}, awaited=((b"w",),))
     assert lineage.restored(generation, manifest, is_own=True) == Lineage(
         base=generation_id(generation),
         digest=tree_digest(manifest),
@@ -79,6 +79,8 @@ def test_a_running_generation_stores_no_exit_and_the_first_start_is_no_restart()
 
 def test_the_digest_of_a_tree_ignores_order_but_no_new_file():
     a, b = Entry(b"a"), Entry(b"b")
-    first = Manifest(entries=(a, b), removed=(a, b))
-    assert tree_digest(first) == tree_digest(Manifest(entries=(b, a), removed=(b, a)))
-    assert tree_digest(first) != tree_digest(Manifest(entries=(a, b), removed=(a, b), edited=(Entry(b"new"),)))
+    first = Manifest(files={FileRole.WRITTEN: (a, b), FileRole.DELETED: (a, b)})
+    assert tree_digest(first) == tree_digest(Manifest(files={FileRole.WRITTEN: (b, a), FileRole.DELETED: (b, a)}))
+    assert tree_digest(first) != tree_digest(
+        Manifest(files={FileRole.WRITTEN: (a, b), FileRole.DELETED: (a, b), FileRole.UNDECLARED: (Entry(b"new"),)})
+    )

@@ -46,7 +46,7 @@ def test_a_reader_gets_each_file_and_no_other_byte(seed):
     assert {file.path: blocks[file.chunks][file.offset :][: file.size] for file in shown} == contents
     assert b"\xff" not in b"".join(blocks.values())
     assert blocks.keys() == {file.chunks for file in shown}
-    assert not any(digest_of(pack) in encode(Manifest(entries=tuple(shown))) for pack in packs)
+    assert not any(digest_of(pack) in encode(Manifest.plain(shown)) for pack in packs)
     assert len(blocks) == len(packs)
 
 
@@ -70,7 +70,7 @@ def test_equal_files_never_make_a_block_longer_than_a_chunk():
     pack = b"S" + bytes(CHUNK_BYTES // 16)
     shown, blocks = reader_view([packed(b"copy", pack, 1, len(pack))] * 17, [pack])
     assert sorted(map(len, blocks.values())) == [CHUNK_BYTES // 16, CHUNK_BYTES]
-    assert decode(encode(Manifest(entries=tuple(shown)))).entries[-1].offset == 0
+    assert decode(encode(Manifest.plain(shown))).entries[-1].offset == 0
 
 
 @pytest.mark.parametrize(

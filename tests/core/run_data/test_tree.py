@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from orch.core.run_data import tree
-from orch.core.run_data.manifest import Entry, Kind, Manifest
+from orch.core.run_data.manifest import Entry, FileRole, Kind, Manifest
 from orch.core.run_data.tree import Baseline, Paths, Status
 from orch.model.errors import BadRequest
 
@@ -47,15 +47,16 @@ def test_only_untouched_uploads_do_not_count_as_written():
 
 def test_a_generation_moves_to_the_checkpoint_directory_of_the_new_task():
     generation = Manifest(
+        files={
+            FileRole.WRITTEN: entries(b"c1", b"c1/w", b"new/x", b"out/y", b"undeclared"),
+            FileRole.DELETED: entries(b"c1/gone"),
+        },
         checkpoint=b"c1",
-        entries=entries(b"c1", b"c1/w", b"new/x", b"out/y", b"undeclared"),
-        removed=entries(b"c1/gone"),
         awaited=((b"cN/w", b"out/y"),),
     )
     assert tree.mapped(generation, Paths(b"new", (b"out",))) == Manifest(
+        files={FileRole.WRITTEN: entries(b"new", b"new/w", b"new/x", b"out/y"), FileRole.DELETED: entries(b"new/gone")},
         checkpoint=b"new",
-        entries=entries(b"new", b"new/w", b"new/x", b"out/y"),
-        removed=entries(b"new/gone"),
         awaited=((b"new/w", b"out/y"),),
     )
     assert tree.mapped(generation, Paths(outputs=(b"out",))).entries == entries(b"out/y")
@@ -71,21 +72,23 @@ def test_a_generation_moves_to_the_checkpoint_directory_of_the_new_task():
     ],
 )
 def test_only_an_absolute_link_into_local_follows_the_task(kind, target, moves):
-    generation = Manifest(entries=entries(b"l", kind=kind, target=target), local_directories=(b"/other", b"/old"))
+    generation = Manifest(
+        files={FileRole.WRITTEN: entries(b"l", kind=kind, target=target)}, local_directories=(b"/other", b"/old")
+    )
     assert tree.relinked(generation, b"/new").entries[0].target == (b"/new/w" if moves else target)
 
 
 @pytest.mark.parametrize(("digest", "stays"), [(b"1", True), (b"2", False), (b"3", True)])
 def test_a_deletion_applies_only_to_the_content_that_was_deleted(digest, stays):
-    upload = Manifest(entries=entries(b"local", b"local/a", digest=digest))
-    generation = Manifest(removed=entries(b"local/a", b"local/unknown", uploaded_digest=b"2"))
+    upload = Manifest.plain(entries(b"local", b"local/a", digest=digest))
+    generation = Manifest(files={FileRole.DELETED: entries(b"local/a", b"local/unknown", uploaded_digest=b"2")})
     assert list(tree.overlay(upload, generation)) == [b"local/a"] * stays
 
 
 @pytest.mark.parametrize("kind", Kind)
 def test_a_file_or_link_replaces_an_uploaded_directory_and_a_directory_merges(kind):
-    upload = Manifest(entries=entries(b"local/d/x", b"local/dd"))
-    merged = tree.overlay(upload, Manifest(entries=entries(b"local/d", kind=kind)))
+    upload = Manifest.plain(entries(b"local/d/x", b"local/dd"))
+    merged = tree.overlay(upload, Manifest.plain(entries(b"local/d", kind=kind)))
     assert merged.keys() - {b"local/d/x"} == {b"local/d", b"local/dd"}
     assert (b"local/d/x" in merged) == (kind is Kind.DIRECTORY)
 
@@ -93,7 +96,7 @@ def test_a_file_or_link_replaces_an_uploaded_directory_and_a_directory_merges(ki
 @pytest.mark.parametrize("path", [b"alloc/x", b"secrets/x", b"locals"])
 def test_an_upload_stays_below_local(path):
     with pytest.raises(BadRequest, match="not below local/"):
-        tree.overlay(Manifest(entries=entries(path)), Manifest())
+        tree.overlay(Manifest.plain(entries(path)), Manifest())
 
 
 @pytest.mark.parametrize(
@@ -148,7 +151,7 @@ def test_removed_entries_name_their_origin_and_no_chunks():
 
 
 def test_a_moved_generation_keeps_its_edits_and_its_declarations():
-    generation = Manifest(edited=entries(b"local/code/train.py"), declares=True)
+    generation = Manifest(files={FileRole.UNDECLARED: entries(b"local/code/train.py")}, declares=True)
     assert tree.mapped(generation, Paths()) == generation
 
 

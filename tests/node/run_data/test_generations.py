@@ -8,12 +8,14 @@ import pytest
 
 from orch.common.run_data.transfer import Sender
 from orch.core.run_data.chunks import digest_of
+from orch.core.run_data.manifest import FileRole
 from orch.model.tenants.shares import Pool
 from orch.node.fs.disk_space import Disk
 from orch.sdk.client.run_data import resume
 from orch.sdk.jobs.stored_files import Wanted, take
 from tests.support import run_blocks
 from tests.support.history import batch, cli
+from tests.support.manifests import paths_in
 from tests.support.steered_run import GANG, PINNED
 from tests.support.wait import wait_until
 from tests.support.webhook_receiver import receiver  # noqa: F401
@@ -47,8 +49,11 @@ def test_a_generation_has_what_the_run_did_to_its_upload_in_any_attempt(run):
         b"twin": (b"", True),
         b"late": (b"", False),
     }
-    assert [(entry.path, entry.chunks) for entry in manifest.removed] == [(b"local/code/out/gone", b"")]
-    assert ([entry.path for entry in manifest.edited], manifest.left_count) == ([b"local/code/model.pt"], 0)
+    assert [(entry.path, entry.chunks) for entry in manifest.of(FileRole.DELETED)] == [(b"local/code/out/gone", b"")]
+    assert ([entry.path for entry in manifest.of(FileRole.UNDECLARED)], len(manifest.of(FileRole.LEFT_NEW))) == (
+        [b"local/code/model.pt"],
+        0,
+    )
 
 
 def test_small_files_outlast_disk_pressure(run):
@@ -58,7 +63,7 @@ def test_small_files_outlast_disk_pressure(run):
     node = run.world.parts.nodes[run.allocs()[0]["NodeName"]].client
     node._disk_watch._evict(runner, Disk(runner.folders.root, Pool.DISK), "low")
     wait_until(lambda: runner.is_finished and not (runner.folders.task("main") / "local/code/junk").exists())
-    assert [entry.path for entry in run.manifest().edited] == [b"local/code/junk"]
+    assert [entry.path for entry in run.manifest().of(FileRole.UNDECLARED)] == [b"local/code/junk"]
 
 
 def test_edits_outlast_an_attempt_and_deletions_are_named(run):
@@ -77,18 +82,18 @@ def test_edits_outlast_an_attempt_and_deletions_are_named(run):
     run.end()
     assert run.log() == "x 7\n"
     manifest = run.manifest()
-    assert [(entry.path[11:], entry.size) for entry in manifest.edited] == [
+    assert [(entry.path[11:], entry.size) for entry in manifest.of(FileRole.UNDECLARED)] == [
         (b"first", 1),
         (b"large", 200),
         (b"second", 3),
     ]
-    assert manifest.unstored == (b"local/code/gone",)
+    assert paths_in(manifest, FileRole.LEFT_CHANGED) == (b"local/code/gone",)
 
 
 def test_an_edited_lock_is_stored(run):
     run.start('write("uv.lock"), write(".cache/features")', {"uv.lock": b"old", ".cache/features": b"old"})
     run.end()
-    assert {entry.path[11:] for entry in run.manifest().edited} == {b"uv.lock", b".cache/features"}
+    assert {entry.path[11:] for entry in run.manifest().of(FileRole.UNDECLARED)} == {b"uv.lock", b".cache/features"}
 
 
 def test_an_attempt_that_only_edits_keeps_the_checkpoint(run):
@@ -101,14 +106,17 @@ def test_an_attempt_that_only_edits_keeps_the_checkpoint(run):
     wait_until(lambda: "c/step" in run.files())
     run.move()
     run.end()
-    assert (run.files(), len(run.manifest().edited)) == ({"c/step": b"7"}, 1)
+    assert (run.files(), len(run.manifest().of(FileRole.UNDECLARED))) == ({"c/step": b"7"}, 1)
 
 
 def test_edits_past_the_quota_do_not_cost_the_outputs(run):
     run.limit(100_000)
     run.start('write("data", "x" * 200_000), write("out/score")', {"data": b"old"}, outputs=["out"])
     run.end()
-    assert (run.files(), run.manifest().unstored) == ({"out/score": b"x"}, (b"local/code/data",))
+    assert (run.files(), paths_in(run.manifest(), FileRole.LEFT_CHANGED)) == (
+        {"out/score": b"x"},
+        (b"local/code/data",),
+    )
 
 
 def test_a_gangs_unchanged_uploads_are_those_that_no_rank_changed_and_reveal_no_other_upload(run):
@@ -116,14 +124,14 @@ def test_a_gangs_unchanged_uploads_are_those_that_no_rank_changed_and_reveal_no_
     run.start('rank and (write("out/b"), os.remove("out/c"))', upload, outputs=["out"], **GANG)
     run.end()
     with run.remote() as remote:
-        chunks = {entry.path[15:]: remote.get(entry.chunks) for entry in run.manifest().unchanged}
+        chunks = {entry.path[15:]: remote.get(entry.chunks) for entry in run.manifest().of(FileRole.UNCHANGED)}
     assert chunks == {b"a": b"abc", b"large": upload["out/large"]}
 
 
 def test_an_installers_files_are_not_kept(run):
     run.start('write("build/lib/a.py"), write("uv.lock"), write("build/model.pt")', {"script": b""})
     run.end()
-    assert [entry.path for entry in run.manifest().edited] == [b"local/code/build/model.pt"]
+    assert [entry.path for entry in run.manifest().of(FileRole.UNDECLARED)] == [b"local/code/build/model.pt"]
 
 
 def test_an_uploaded_file_is_not_the_runs_output(run):

@@ -28,7 +28,7 @@ def part_of(directory, restored):
         Entry(name, digest=content, is_restored=restored.get(name) == content, creator=int(name in restored))
         for name, content in files_of(directory).items()
     )
-    return Manifest(entries=tuple(entries))
+    return Manifest.plain(entries)
 
 
 @pytest.mark.parametrize(

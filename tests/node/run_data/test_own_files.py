@@ -5,7 +5,7 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
-from orch.core.run_data.manifest import Entry, Manifest, contested, merge
+from orch.core.run_data.manifest import Entry, FileRole, Manifest, contested, merge
 from orch.core.run_data.own_files import own_part
 from orch.model.errors import OrchError
 from tests.support.steered_run import GANG
@@ -24,7 +24,7 @@ def attempt(parts, writes, deletes=None, *, is_own=True):
         for name, content in written.items():
             creator = files.get(name.encode(), Entry(b"")).creator
             files[name.encode()] = Entry(name.encode(), digest=content.encode(), creator=creator)
-        stored.append(Manifest(entries=tuple(files.values()), removed=removed))
+        stored.append(Manifest(files={FileRole.WRITTEN: tuple(files.values()), FileRole.DELETED: removed}))
     return stored, seen
 
 

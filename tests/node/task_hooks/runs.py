@@ -127,7 +127,7 @@ class Runs:
                 for path, text in upload.items():
                     entry = Entry(f"local/code/{path}".encode(), mode=0o644, mtime_ns=SECOND, size=len(text))
                     packer.add_file(entry, io.BytesIO(text.encode()).read)
-                remote.commit(sender.finish(Manifest(entries=packer.entries()), "input", INPUT_NAME))
+                remote.commit(sender.finish(Manifest.plain(packer.entries()), "input", INPUT_NAME))
         document = batch(name, "true", task={"Orch": options, **(task or {})}, Namespace=self.namespace, **fields)
         self.world.client.put("/v1/jobs", {"Job": document}, namespace=self.namespace)
         self.job = self.world.cluster.read(lambda state: state.job(self.namespace, name))

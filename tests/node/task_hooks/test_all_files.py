@@ -3,12 +3,13 @@
 import pytest
 
 from orch.core.lifecycle.restart import ExitResult
-from orch.core.run_data.manifest import Role
+from orch.core.run_data.manifest import LEFT_ON_NODE, FileRole, Role
 from orch.model.run_data.generations import by_slot
 from orch.node.run_data.host.scanner import Cursor
 from tests.node.task_hooks.runs import CHECKPOINT, OUTPUT, text_files
 from tests.support import run_blocks
 from tests.support.cases import cases
+from tests.support.manifests import paths_in
 from tests.support.store_world import noise
 
 UPLOAD = {"main.py": "uploaded"}
@@ -95,7 +96,7 @@ def test_with_declared_outputs_the_other_files_are_kept_where_they_fit(runs):
     task.write({"model": LARGE, "plot": "1", "out": "2"})
     runs.limit(5000)
     assert (task.exit(), stored(runs), stored(runs, Role.CHANGES)) == (ExitResult(), {"out": "2"}, {"plot": "1"})
-    assert runs.manifest(runs.committed[-1]).not_stored == ((b"local/code/model",), 1)
+    assert paths_in(runs.manifest(runs.committed[-1]), *LEFT_ON_NODE) == (b"local/code/model",)
 
 
 def test_an_attempt_that_continues_from_a_checkpoint_finds_the_earlier_outputs(runs):
@@ -148,7 +149,7 @@ def test_the_files_of_a_worker_outlast_its_restart_and_its_replacement(runs):
     task.exit()
     with runs.remote() as remote:
         newest = [generations[0][0] for generations in by_slot(remote.describe().generations)]
-    assert {name for record in newest for name in runs.files_of(runs.manifest(record).edited)} == {
+    assert {name for record in newest for name in runs.files_of(runs.manifest(record).of(FileRole.UNDECLARED))} == {
         "first",
         "second",
         "third",

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 from orch.core.lifecycle.events import STORE_FAILURE
 from orch.core.lifecycle.restart import ExitResult
 from orch.core.run_data import protocol
+from orch.core.run_data.manifest import LEFT_ON_NODE, FileRole
 from orch.model.errors import BadRequest, ChunksMissing, Unavailable
 from orch.model.run_data.stored import FINAL_NUMBER
 from orch.node.run_data.tasks import publishing
@@ -15,6 +16,7 @@ from orch.node.run_data.tasks.uploader import Uploader
 from orch.node.task_hooks.run_data import ending_of, gives_up_storing
 from tests.node.task_hooks.runs import CHECKPOINT, OUTPUT, before_each_call
 from tests.support.cases import cases
+from tests.support.manifests import paths_in
 from tests.support.store_world import noise
 from tests.support.thread_calls import calls_of
 
@@ -169,7 +171,10 @@ def test_of_a_gang_only_the_first_rank_must_have_the_outputs_and_uploads_count(r
 def test_only_the_first_rank_stores_the_uploads_in_an_output_directory(runs):
     for task in runs.start_gang(OUTPUT, {"out/uploaded": "1"}):
         task.exit()
-    assert [runs.files_of(runs.manifest(record).unchanged) for record in runs.committed] == [{"out/uploaded": "1"}, {}]
+    assert [runs.files_of(runs.manifest(record).of(FileRole.UNCHANGED)) for record in runs.committed] == [
+        {"out/uploaded": "1"},
+        {},
+    ]
 
 
 def test_published_files_become_a_candidate_and_are_no_part_of_a_download_of_the_outputs(runs):
@@ -287,7 +292,7 @@ def test_after_a_reboot_a_successful_task_fails_but_may_run_again(runs):
 
 def undeclared_files(runs):
     manifest = runs.manifest(runs.committed[-1])
-    return runs.files_of(manifest.edited), manifest.left, manifest.unstored
+    return runs.files_of(manifest.of(FileRole.UNDECLARED)), *(paths_in(manifest, role) for role in LEFT_ON_NODE)
 
 
 EDITED, NEW = (b"local/code/main.py",), (b"local/code/plot",)
@@ -329,7 +334,7 @@ def test_outputs_edits_and_new_files_never_share_a_chunk(runs):
     task.write({"main.py": "main.py", "plot": "plot", "out": "out"})
     task.exit()
     manifest = runs.manifest(runs.committed[-1])
-    assert len({entry.chunks for entry in (*manifest.entries, *manifest.edited)}) == 3
+    assert len({entry.chunks for entry in (*manifest.entries, *manifest.of(FileRole.UNDECLARED))}) == 3
 
 
 def test_a_task_without_outputs_succeeds_although_its_checkpoint_cannot_be_stored(runs):
@@ -421,7 +426,7 @@ def test_a_later_edit_replaces_the_edit_of_an_earlier_attempt(runs):
     (task,) = runs.replace(task)
     task.write({"main.py": "later edit"})
     task.exit()
-    assert [entry.size for entry in runs.manifest(runs.committed[-1]).edited] == [len("later edit")]
+    assert [entry.size for entry in runs.manifest(runs.committed[-1]).of(FileRole.UNDECLARED)] == [len("later edit")]
 
 
 def test_a_lost_edit_of_an_earlier_attempt_does_not_cost_the_last_generation(runs):
@@ -434,14 +439,14 @@ def test_a_lost_edit_of_an_earlier_attempt_does_not_cost_the_last_generation(run
         path.unlink()
     task.write({"c/model": "1"})
     task.exit()
-    assert (runs.saves()[-1], runs.manifest(runs.committed[-1]).edited) == ({"c/model": "1"}, ())
+    assert (runs.saves()[-1], runs.manifest(runs.committed[-1]).of(FileRole.UNDECLARED)) == ({"c/model": "1"}, ())
 
 
 def test_a_lost_file_that_no_output_names_does_not_cost_the_checkpoint(runs):
     task = runs.start(CHECKPOINT | OUTPUT, {"main.py": "uploaded"})
     task.write({"main.py": "x" * 5000, "c/model": "1"})
     task.exit()
-    (edit,) = runs.manifest(runs.committed[-1]).edited
+    (edit,) = runs.manifest(runs.committed[-1]).of(FileRole.UNDECLARED)
     for path in runs.world.copies(1):
         if edit.chunks.hex()[-16:] in path.name:
             path.unlink()

@@ -9,7 +9,7 @@ from orch.common.run_data.remote import Remote
 from orch.core.run_data import protocol
 from orch.core.run_data.chunks import digest_of
 from orch.core.run_data.lineage import Lineage
-from orch.core.run_data.manifest import PACKED_BYTES
+from orch.core.run_data.manifest import PACKED_BYTES, FileRole
 from orch.core.run_data.protocol import JobData
 from orch.core.run_data.saves import GoodFiles
 from orch.core.run_data.tracker import topic_of
@@ -238,7 +238,7 @@ def test_a_resumed_run_gets_the_whole_checkpoint_at_its_own_path(runs):
     assert task.files() == {"d/model": "saved", "d/base": "1", "d/added": "1", "main.py": "code"}
     assert task.messages() == ["Restored the checkpoint and outputs of the earlier run"]
     task.exit()
-    assert (runs.parts()[-1].repeats, runs.manifest(runs.committed[-1]).edited) == ("", ())
+    assert (runs.parts()[-1].repeats, runs.manifest(runs.committed[-1]).of(FileRole.UNDECLARED)) == ("", ())
 
 
 def test_a_resume_that_would_restore_nothing_fails_for_good(runs):
@@ -322,7 +322,9 @@ def test_after_going_back_the_restored_files_are_no_change_and_an_edit_is_still_
     task.start().exit(1)
     last = runs.manifest(runs.committed[-1])
     assert (runs.saves()[-1], runs.parts()[-1].suspicion) == ({"c/model": "good"}, "")
-    assert [(entry.path, bool(entry.uploaded_digest)) for entry in last.edited] == [(b"local/code/main.py", True)]
+    assert [(entry.path, bool(entry.uploaded_digest)) for entry in last.of(FileRole.UNDECLARED)] == [
+        (b"local/code/main.py", True)
+    ]
 
 
 def test_a_later_attempt_that_fails_on_suspect_files_sends_the_next_attempt_back(runs):

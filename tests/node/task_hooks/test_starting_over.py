@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from orch.core.run_data.manifest import FileRole
 from orch.model.errors import Forbidden
 from orch.model.run_data.generations import find_generation, resume_records
 from tests.node.task_hooks.runs import CHECKPOINT, OUTPUT, text_files
@@ -31,7 +32,10 @@ def test_the_upload_is_the_start_and_the_earlier_files_are_stored_for(runs, is_r
     task.write({"out/rows": "100"})
     assert task.exit().is_successful
     last = runs.manifest(runs.committed[-1])
-    assert (runs.files_of((*last.entries, *last.edited)), last.unstored) == ({"out/rows": "100"}, ())
+    assert (runs.files_of((*last.entries, *last.of(FileRole.UNDECLARED))), last.of(FileRole.LEFT_CHANGED)) == (
+        {"out/rows": "100"},
+        (),
+    )
     with runs.remote() as remote:
         (record,) = find_generation(remote.describe().generations, wanted, "run")
     assert runs.files_of(runs.manifest(record).stored_entries) == written

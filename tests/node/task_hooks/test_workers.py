@@ -13,6 +13,7 @@ from orch.core.lifecycle.restart import ExitResult
 from orch.core.run_data import protocol
 from orch.core.run_data.item_manifests import changes_by_item
 from orch.core.run_data.lineage import UNDECLARED
+from orch.core.run_data.manifest import FileRole
 from orch.model.errors import Unavailable
 from orch.model.run_data.generations import id_of
 from orch.model.values import SECOND
@@ -22,6 +23,7 @@ from orch.node.task_hooks.items import ItemsHook
 from orch.node.task_hooks.results import ResultsHook
 from tests.support import run_blocks
 from tests.support.cases import cases
+from tests.support.manifests import paths_in
 from tests.support.store_world import noise
 
 ARRAY = run_blocks.array(9)
@@ -145,7 +147,10 @@ def test_the_other_files_of_items_are_kept_where_they_fit(runs, start, ask):
     runs.limit(5000)
     assert ask(task, STORE).startswith("200 ")
     manifest = runs.manifest(runs.committed[-1])
-    assert (runs.files_of(manifest.entries), manifest.left) == ({"7/out/a": "1", "7/plot": "2"}, (b"7/model",))
+    assert (runs.files_of(manifest.entries), paths_in(manifest, FileRole.LEFT_NEW)) == (
+        {"7/out/a": "1", "7/plot": "2"},
+        (b"7/model",),
+    )
     assert [entry.path for entry in changes_by_item(manifest, ["out"])[7]] == [b"plot"]
 
 

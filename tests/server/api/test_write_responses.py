@@ -176,7 +176,7 @@ async def write_settings(writers: Writers) -> None:
 async def write_named_data(writers: Writers) -> None:
     for n in WRITERS:
         file = Entry(b"file", Kind.FILE, 0o644, 0, n, chunks=bytes(32) if n else b"")
-        listing = encode(Manifest(entries=(file,)))
+        listing = encode(Manifest.plain([file]))
         content = Content(size=len(listing), inline=listing)
         record = DataRecord(name=INPUT_NAME, kind="input", content=content, file_bytes=n)
         await writers.api.cluster.server.run_data.ask(COMMIT, Commit(job=("default", f"upload {n}"), records=(record,)))

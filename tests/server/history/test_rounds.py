@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from orch.core.run_data.manifest import Entry, Manifest
+from orch.core.run_data.manifest import Entry, FileRole, Manifest
 from orch.core.state.workloads.job_history import histories, history_of_job
 from orch.model.command import HistoryUpdate
 from orch.model.errors import DataLost, DiskFull, Unavailable
@@ -138,12 +138,17 @@ def test_an_evicted_checkpoint_leaves_all_outputs_and_all_other_files(monkeypatc
     score, uploaded, weights = (Entry(path) for path in (b"out/score", b"out/readme", b"state/weights"))
     edit = Entry(b"train.py", uploaded_digest=b"d")
     whole = Manifest(
+        files={
+            FileRole.WRITTEN: (score, weights),
+            FileRole.UNCHANGED: (uploaded, Entry(b"state/base")),
+            FileRole.UNDECLARED: (edit, Entry(b"new")),
+        },
         checkpoint=b"state",
         outputs=(b"out",),
-        entries=(score, weights),
-        unchanged=(uploaded, Entry(b"state/base")),
-        edited=(edit, Entry(b"new")),
     )
     monkeypatch.setattr(checkpoints, "read_generation", lambda *_: whole)
-    left = Manifest(outputs=(b"out",), entries=(score,), unchanged=(uploaded,), edited=(edit, Entry(b"new")))
+    left = Manifest(
+        files={FileRole.WRITTEN: (score,), FileRole.UNCHANGED: (uploaded,), FileRole.UNDECLARED: (edit, Entry(b"new"))},
+        outputs=(b"out",),
+    )
     assert checkpoints._outputs(None, ()) == left

@@ -78,7 +78,7 @@ class Array:
             packer = Packer(sender)
             for path, content in files.items():
                 packer.add_file(Entry(path.encode(), size=len(content)), io.BytesIO(content).read)
-            remote.commit(sender.finish(Manifest(entries=packer.entries()), "blob", name), alloc_id=self.id_of("a"))
+            remote.commit(sender.finish(Manifest.plain(packer.entries()), "blob", name), alloc_id=self.id_of("a"))
 
     def candidates(self):
         owner = "default", self.name, self.job.create_index

@@ -125,6 +125,6 @@ def test_a_wrong_reservation_neither_blocks_nor_charges_the_correct_upload(singl
 def test_an_upload_implies_few_directories_that_it_does_not_list():
     paths = [b"local/%d" % number + b"/d" * 2030 for number in range(50)]
     with pytest.raises(BadRequest, match="directories that it does not list"):
-        tree.check_depth(Manifest(entries=tuple(map(Entry, paths))))
+        tree.check_depth(Manifest.plain(map(Entry, paths)))
     listed = [Entry(path, Kind.DIRECTORY) for path in tree.ancestors(paths[:6])]
-    tree.check_depth(Manifest(entries=(*listed, *map(Entry, paths[:7]))))
+    tree.check_depth(Manifest.plain((*listed, *map(Entry, paths[:7]))))

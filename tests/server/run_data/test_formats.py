@@ -9,8 +9,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from orch.core.run_data import chunks, manifest
-from orch.core.run_data.manifest import Entry, Manifest
+from orch.core.run_data.manifest import Entry, FileRole, Manifest
 from orch.model.errors import BadRequest
+from tests.support.manifests import from_stored
 from tests.support.store_world import MIB, files_of, noise, send
 
 
@@ -61,11 +62,18 @@ def test_a_new_small_file_changes_few_packs():
 def test_a_manifest_names_nothing_outside_its_directory(path):
     for field in ("entries", "removed"):
         with pytest.raises(BadRequest, match="invalid path"):
-            manifest.decode(manifest.encode(Manifest(**{field: (Entry(path),)})))
+            from_stored(**{field: (Entry(path),)})
 
 
 def test_a_damaged_manifest_is_valid_or_rejected():
-    good = manifest.encode(Manifest(entries=(Entry(b"local/a", size=3, chunks=bytes(32), target=b"x"),), left=(b"b",)))
+    good = manifest.encode(
+        Manifest(
+            files={
+                FileRole.WRITTEN: (Entry(b"local/a", size=3, chunks=bytes(32), target=b"x"),),
+                FileRole.LEFT_NEW: (Entry(b"b"),),
+            }
+        )
+    )
     rng = Random(0)
     for _ in range(20_000):
         data = bytearray(good)

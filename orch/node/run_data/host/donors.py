@@ -38,7 +38,7 @@ class Donor(NamedTuple):
 def write_listing(path: Path, files: Iterable[Entry]) -> None:
     """Record a tree's files, so that the tree can be a donor. Raises: OSError."""
     path.parent.mkdir(exist_ok=True)
-    path.write_bytes(manifests.encode(Manifest(entries=tuple(file for file in files if file.size))))
+    path.write_bytes(manifests.encode(Manifest.plain(file for file in files if file.size)))
 
 
 @final

@@ -23,7 +23,7 @@ from orch.core.run_data import manifest as manifests
 from orch.core.run_data.chunks import digest_of
 from orch.core.run_data.items import Item, attempt_files, item_generation, moved, stamps_of, unchanged_paths
 from orch.core.run_data.lineage import Lineage, Moment
-from orch.core.run_data.manifest import Entry, Kind, Manifest
+from orch.core.run_data.manifest import Entry, FileRole, Kind, Manifest
 from orch.model.errors import BadRequest, DataLost
 from orch.model.run_data.generations import by_preference, id_of, notes_on_choice, parts_of, torn_first_save
 from orch.model.run_data.stored import Generation, Part
@@ -136,7 +136,7 @@ class ItemData:
             self._restore_files(item, generations[: generations.index(chosen) + 1])
         for note in notes_on_choice(generations, chosen):
             tell(f"Item {item.number}: {note}")
-        files = replace(manifest, entries=tuple(entries), checkpoint=item.checkpoint)
+        files = replace(manifest.with_files({FileRole.WRITTEN: tuple(entries)}), checkpoint=item.checkpoint)
         return lineages.restored(chosen, files, is_own=True)
 
     def _read(self, generation: Generation) -> Manifest:
@@ -188,8 +188,8 @@ class ItemData:
         with Sender(self._remote, self._progress) as sender:
             packed = [*self._pack(sender, outputs), *self._pack(sender, others.kept)]
             manifest = self._manifest(replace(entry, path=entry.path.removeprefix(prefix)) for entry in packed)
-            left = tuple(path.removeprefix(prefix) for path in others.left)
-            manifest = replace(manifest, left=left, left_count=len(left))
+            left = tuple(Entry(path.removeprefix(prefix)) for path in others.left)
+            manifest = manifest.with_files({FileRole.LEFT_NEW: left})
             for path in item_published_paths(self._context.task):
                 files_for = partial(inputs.linked_files, root=CODE + b"/" + path, sender=sender)
                 manifest = input_links.with_item_files(manifest, CODE, files_for)
@@ -224,7 +224,7 @@ class ItemData:
         with Sender(self._remote) as sender:
             files = self._manifest(self._pack(sender, {**saved, **written}))
             files = replace(files, checkpoint=item.checkpoint, declares=lineage.declares, awaited=lineage.awaited)
-            files = replace(files, left=left, left_count=len(left))
+            files = files.with_files({FileRole.LEFT_NEW: tuple(map(Entry, left))})
             digest = lineages.tree_digest(files)
             part = lineages.described(part, lineage, lineage.exit or Moment(origin="exit"), digest)
             record = sender.finish(item_generation(files, item, written), "generation", part.name, part)
@@ -249,4 +249,6 @@ class ItemData:
         """A manifest with an absolute link names the task's directories, so that a restore can redirect the link."""
         entries = tuple(entries)
         has_links = any(entry.target.startswith(b"/") for entry in entries)
-        return Manifest(entries=entries, local_directories=local_directories(self._context) if has_links else ())
+        return Manifest(
+            files={FileRole.WRITTEN: entries}, local_directories=local_directories(self._context) if has_links else ()
+        )

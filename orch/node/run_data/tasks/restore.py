@@ -22,6 +22,7 @@ from orch.core.run_data.manifest import (
     MAX_MANIFEST_BYTES,
     PACKED_BYTES,
     Entry,
+    FileRole,
     Kind,
     Manifest,
     chunks_of,
@@ -252,7 +253,10 @@ class Restore:
         if is_resume:
             stored = tree.with_uploaded_checkpoint(stored)
         stored = tree.relinked(stored, local_directories(context)[0])
-        stored = replace(stored, edited=()) if is_resume else replace(stored, checkpoint=self._paths.checkpoint)
+        if is_resume:
+            stored = stored.with_files({FileRole.UNDECLARED: ()})
+        else:
+            stored = replace(stored, checkpoint=self._paths.checkpoint)
         stored = tree.mapped(stored, self._paths)
         has_files = any(entry.kind is not Kind.DIRECTORY for entry in stored.entries)
         if is_resume and all(entry.kind is Kind.DIRECTORY for entry in tree.mapped(merged, self._paths).entries):
@@ -269,7 +273,7 @@ class Restore:
             earlier = load_lineage(context)
             save_lineage(context, replace(lineage, restarts=earlier.restarts, exit=earlier.exit, is_exit_stored=True))
         if self._earlier is None:
-            baseline = replace(self._baseline(upload, restored), edited=stored.edited)
+            baseline = replace(self._baseline(upload, restored), edited=stored.of(FileRole.UNDECLARED))
             if keeps_written_files(context) and ranks and not is_resume:
                 baseline = replace(baseline, edited=self._write_edits(ranks, generation), has_edits_on_disk=True)
             save_baseline(context, baseline)
@@ -293,7 +297,8 @@ class Restore:
             own, generation = ranks[part.rank], (generation[part.rank],)
         else:
             own = Manifest() if part.rank else merge(ranks)
-        edits = tree.relinked(replace(own, entries=own.edited), local_directories(self._context)[0]).entries
+        as_written = own.with_files({FileRole.WRITTEN: own.of(FileRole.UNDECLARED)})
+        edits = tree.relinked(as_written, local_directories(self._context)[0]).entries
         if edits and not keeps_all(self._context):
             edits = self._without_lost(edits)
         if by_path := {entry.path: entry for entry in edits}:

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 from orch.common.run_data.packing import digest_of_file
 from orch.core.run_data import tree
-from orch.core.run_data.manifest import Entry, Kind, Manifest
+from orch.core.run_data.manifest import Entry, FileRole, Files, Kind
 from orch.node.run_data.host.scanner import Cursor, walk
 from orch.task import layout
 from orch.task.left_out import LeftOut
@@ -74,10 +74,10 @@ class Undeclared(NamedTuple):
         """What to try after the store has had no room. The store does not say how much would fit."""
         return self.within(sum(status.size + _ENTRY_BYTES for status in self.kept.values()) // 2)
 
-    def names(self) -> Manifest:
-        """A manifest with only the names of what is not stored."""
-        unstored = tuple(sorted((*self.unstored, *self.deleted)))
-        return Manifest(left=self.left, left_count=len(self.left), unstored=unstored, unstored_count=len(unstored))
+    def names(self) -> Files:
+        """The paths of what is not stored."""
+        changed = sorted((*self.unstored, *self.deleted))
+        return {FileRole.LEFT_NEW: tuple(map(Entry, self.left)), FileRole.LEFT_CHANGED: tuple(map(Entry, changed))}
 
 
 def written_roots(root: Path) -> tuple[bytes, ...]:

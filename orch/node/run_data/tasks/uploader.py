@@ -13,7 +13,7 @@ from orch.common.run_data.transfer import Sender
 from orch.core.run_data import lineage as lineages
 from orch.core.run_data import tree
 from orch.core.run_data.lineage import Lineage, Moment
-from orch.core.run_data.manifest import PACKED_BYTES, Entry, Kind, Manifest, chunks_of
+from orch.core.run_data.manifest import PACKED_BYTES, Entry, FileRole, Kind, Manifest, chunks_of
 from orch.core.run_data.saves import GoodFiles
 from orch.formats.node import old_baseline
 from orch.model.run_data.generations import id_of
@@ -115,7 +115,7 @@ class Uploader:
         if part.is_final:
             self.final_manifest = manifest
             if keeps_written_files(self._context):  # a restart from the checkpoint finds these files
-                self._earlier_edits = manifest.edited
+                self._earlier_edits = manifest.of(FileRole.UNDECLARED)
                 self._has_edits_on_disk = True
         return part, lineages.after_commit(lineage, part, id_of(part), digest)
 
@@ -182,12 +182,14 @@ class Uploader:
         unchanged = declared.keys() - {entry.path for entry in entries}
         has_links = any(status.target.startswith(b"/") for status in (*declared.values(), *edited.values()))
         has_links |= any(entry.target.startswith(b"/") for entry in carried)
-        return replace(
-            taken.undeclared.names(),
-            entries=entries,
-            removed=tuple(tree.removed_entries({**taken.listing, **declared}, baseline)),
-            unchanged=tuple(tree.unchanged_entries(unchanged, contents, baseline)),
-            edited=(*carried, *tree.edited_entries(edited, contents, baseline)),
+        return Manifest(
+            files={
+                FileRole.WRITTEN: entries,
+                FileRole.DELETED: tuple(tree.removed_entries({**taken.listing, **declared}, baseline)),
+                FileRole.UNCHANGED: tuple(tree.unchanged_entries(unchanged, contents, baseline)),
+                FileRole.UNDECLARED: (*carried, *tree.edited_entries(edited, contents, baseline)),
+                **taken.undeclared.names(),
+            },
             checkpoint=self._subject.paths.checkpoint,
             outputs=self._subject.paths.outputs,
             local_directories=local_directories(self._context) if has_links else (),

@@ -181,7 +181,7 @@ class DataUpload:
             if sender.keep(chunks_of(self._stored)):
                 raise DataLost("the servers no longer have all of the stored files that the new version needs")
             self._sent = entries = self._pack_all(remote, sender, previous() if self._files else PackedFiles())
-            return sender.finish(Manifest(entries=entries), "input", INPUT_NAME)
+            return sender.finish(Manifest.plain(entries), "input", INPUT_NAME)
 
     def _pack_all(self, remote: Remote, sender: Sender, previous: PackedFiles) -> tuple[Entry, ...]:
         """Which packs are worth keeping is known only at the end, so the files of the other packs are read twice."""

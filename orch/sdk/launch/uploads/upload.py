@@ -119,7 +119,7 @@ class Upload:
         """Send the chunks, and return the record to commit. Raises: OSError, OrchError."""
         with Meter(action, self._bytes) as meter, Sender(sink, meter.advance) as sender:
             entries = (*self._directories_and_links(), *self._pack_files(sender), *self._pack_tree(sender, meter))
-            manifest = Manifest(entries=tuple(sorted(entries, key=lambda entry: entry.path)))
+            manifest = Manifest.plain(sorted(entries, key=lambda entry: entry.path))
             return replace(sender.finish(manifest, "input", upload_name(release)), command=self._command)
 
     def _directories_and_links(self) -> Collection[Entry]:

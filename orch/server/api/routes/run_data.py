@@ -18,6 +18,7 @@ from orch.core.run_data import manifest as manifests
 from orch.core.run_data import protocol
 from orch.core.run_data.blobs import check_name
 from orch.core.run_data.chunks import INLINE_BYTES
+from orch.core.run_data.manifest import FileRole
 from orch.core.run_data.stored_trees import without_edits
 from orch.core.state.run_data import stored
 from orch.core.state.workloads.job_history import collected_job
@@ -114,7 +115,7 @@ async def list_generations(server: Server, query: Query) -> Any:
 async def _without_edits(server: Server, generation: Generation) -> Generation:
     def hide(content: Content, data: bytes) -> Content:
         manifest = without_edits(manifests.decode(data))
-        if not manifest.hidden_edits:
+        if FileRole.UNDECLARED not in manifest.omitted:
             return content
         shown = manifests.encode(manifest)
         return Content(size=len(shown), inline=shown)

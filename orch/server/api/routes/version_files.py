@@ -97,7 +97,7 @@ def _listing_lines(pages: Iterator[Sequence[Entry]], listing: Listing) -> Iterat
     """A JSON array of inline manifests, with at least one manifest."""
     separator = b"["
     for page in chain([next(pages, ())], pages):
-        data = manifests.encode(Manifest(entries=tuple(map(listing.show, page))))
+        data = manifests.encode(Manifest.plain(map(listing.show, page)))
         yield separator + msgspec.json.encode(Content(size=len(data), inline=data)) + b"\n"
         separator = b","
     yield b"]"

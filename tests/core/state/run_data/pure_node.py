@@ -1,10 +1,8 @@
 """A task's directory, handled by the functions with which a node restores, lists, stores and publishes files."""
 
-from msgspec.structs import replace
-
 from orch.core.run_data import tree
 from orch.core.run_data.chunks import digest_of
-from orch.core.run_data.manifest import Entry, Kind, Manifest
+from orch.core.run_data.manifest import Entry, FileRole, Kind, Manifest
 from orch.node.run_data.host.scanner import walk
 from orch.node.run_data.tasks.undeclared import find_undeclared, watched_uploads
 
@@ -74,12 +72,14 @@ class Disk:
         baseline, listing = self._baseline, dict(walk(self._root, self._paths.roots))
         entries = tuple(tree.generation_entries(baseline.written(listing), self._entries, baseline))
         unchanged = listing.keys() - {entry.path for entry in entries}
-        return replace(
-            undeclared.names(),
-            entries=entries,
-            removed=tuple(tree.removed_entries(listing, baseline)),
-            unchanged=tuple(tree.unchanged_entries(unchanged, self._entries, baseline)),
-            edited=tuple(tree.edited_entries(undeclared.kept, self._entries, baseline)),
+        return Manifest(
+            files={
+                FileRole.WRITTEN: entries,
+                FileRole.DELETED: tuple(tree.removed_entries(listing, baseline)),
+                FileRole.UNCHANGED: tuple(tree.unchanged_entries(unchanged, self._entries, baseline)),
+                FileRole.UNDECLARED: tuple(tree.edited_entries(undeclared.kept, self._entries, baseline)),
+                **undeclared.names(),
+            },
             checkpoint=self._paths.checkpoint,
             outputs=self._paths.outputs,
             has_only_published=bool(self._paths.outputs) and not declares_outputs,
@@ -88,4 +88,4 @@ class Disk:
 
 def upload_of(files, contents):
     by_path = OWN_FILES | {task_path(name): data for name, data in files.items()}
-    return Manifest(entries=tuple(file_entry(path, data, contents) for path, data in by_path.items()))
+    return Manifest.plain(file_entry(path, data, contents) for path, data in by_path.items())

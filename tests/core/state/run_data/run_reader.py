@@ -3,7 +3,7 @@
 from orch.core.run_data import manifest as manifests
 from orch.core.run_data.current_files import current_files
 from orch.core.run_data.item_manifests import changes_by_item, outputs_by_item
-from orch.core.run_data.manifest import Kind, Role
+from orch.core.run_data.manifest import LEFT_ON_NODE, Kind, Role
 from orch.core.run_data.stored_trees import tree_of
 from orch.core.state.run_data import stored
 from orch.core.state.workloads.job_history import histories, holds, saved_allocs
@@ -14,6 +14,7 @@ from orch.server.history.long_logs import open_long_log
 from tests.core.state.run_data.log_leader import TAIL_BYTES
 from tests.core.state.run_data.pure_node import user_name
 from tests.core.state.run_data.run_model import below
+from tests.support.manifests import paths_in
 
 
 class Reader:
@@ -89,7 +90,7 @@ class Reader:
         )
         assert outputs == below(outputs, "out/") if run.declares_outputs else not changes
         for manifest in merged:
-            assert {user_name(path) for path in manifest.not_stored.paths} == run.not_stored
+            assert {user_name(path) for path in paths_in(manifest, *LEFT_ON_NODE)} == run.not_stored
         if checkpoint or (merged and not below(run.files, "ckpt/") and merged[0].checkpoint):
             by_id = {generation_id(generation): generation for generation in generations}
             for failure, files in run.failures.items():

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from orch.core.run_data import manifest as manifests
 from orch.core.run_data import restore_plan, tree
 from orch.core.run_data.data_trees import subtree
-from orch.core.run_data.manifest import Manifest
+from orch.core.run_data.manifest import LEFT_ON_NODE, Manifest
 from orch.core.state.run_data import stored
 from orch.model.allocs.alloc import GangAttempt, TaskState
 from orch.model.command import AllocClientUpdate, ApplyPlanResults, JobDeregister
@@ -21,6 +21,7 @@ from orch.model.runs.calls import VALUES_PREFIX, Outcome
 from tests.core.state.run_data.pure_node import CHECKPOINT, OUT, SCRATCH, Disk, file_entry, upload_of, user_name
 from tests.core.state.run_data.run_model import DELETED, KINDS, Run, Version, below
 from tests.support import run_blocks
+from tests.support.manifests import paths_in
 from tests.support.state_commands import make_alloc
 
 NAMES = ("corpus", "model")
@@ -215,7 +216,7 @@ class RunSteps:
             disk.write(files := self.written_by(run, rank))
             written |= files
             manifest = await self.store_files(run, alloc, disk, replace(part, rank=rank))
-            not_stored.update(user_name(path) for path in manifest.not_stored.paths)
+            not_stored.update(user_name(path) for path in paths_in(manifest, *LEFT_ON_NODE))
         run.end_attempt(written, has_failed=has_failed)
         run.not_stored = not_stored
         if has_failed and not self.limit:
@@ -245,7 +246,7 @@ class RunSteps:
         content = b"item of step %d " % self.count * 20
         files = {f"{len(run.results)}/{name}": content for name in ("out/part", "notes")}
         entries = tuple(file_entry(name.encode(), content, self.contents) for name in files)
-        await self.return_value(job_id, run, Manifest(entries=entries), is_error=self.rng.random() < 0.2)
+        await self.return_value(job_id, run, Manifest.plain(entries), is_error=self.rng.random() < 0.2)
         run.files |= files
 
     async def return_value(self, job_id, run, files, *, is_error):

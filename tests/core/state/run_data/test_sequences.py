@@ -144,7 +144,7 @@ class Sequence(RunSteps):
 
     async def put(self):
         name, file = self.rng.choice(NAMES), f"put-{self.count}"
-        files = Manifest(entries=(file_entry(file.encode(), b"data", self.contents),))
+        files = Manifest.plain([file_entry(file.encode(), b"data", self.contents)])
         await self.write(partial(self.log.commit_manifest, "upload 1", INPUT_NAME, files, self.contents))
         versions = [int(ref.partition("@")[2]) for ref in self.model.versions if ref.startswith(name)]
         follows = self.rng.choice((0, *versions))

@@ -57,7 +57,7 @@ class Node(Memory):
         data = ItemData(self.context, self)
         with Sender(self) as sender:
             entries = data._pack(sender, data._list([b"local/code"]))
-            self.upload = sender.finish(Manifest(entries=tuple(entries)), "input", "input")
+            self.upload = sender.finish(Manifest.plain(entries), "input", "input")
         self.hook = ItemsHook(self.context)
         self.hook._notices = SimpleNamespace(tell=self.told.append, print=self.told.append, resolve=lambda _: None)
         transfer = SimpleNamespace(remote=self, begin=lambda *_: None, advance=lambda _: None)

@@ -71,9 +71,7 @@ class Task:
 
 
 def files(*names, content=b"a"):
-    return Manifest(
-        entries=tuple(Entry(b"local/" + name, size=4, digest=content * 32, chunks=bytes(32)) for name in names)
-    )
+    return Manifest.plain(Entry(b"local/" + name, size=4, digest=content * 32, chunks=bytes(32)) for name in names)
 
 
 def test_candidate_of_one_task_has_the_published_files(tmp_path):

@@ -5,11 +5,12 @@ import os
 import pytest
 
 from orch.core.run_data.chunks import digest_of
-from orch.core.run_data.manifest import Entry, Kind
+from orch.core.run_data.manifest import LEFT_ON_NODE, Entry, Kind, Manifest
 from orch.core.run_data.tree import Baseline, Status, shown
 from orch.node.run_data.tasks import undeclared
 from orch.node.run_data.tasks.undeclared import Undeclared, find_undeclared, watched_uploads
 from tests.support.cases import cases
+from tests.support.manifests import paths_in
 
 UPLOAD = dict.fromkeys(("main.py", "lib/util.py", "uv.lock", "__pycache__/main.pyc"), "code")
 
@@ -119,4 +120,5 @@ def test_what_cannot_be_listed_or_read_is_only_named(project, monkeypatch):
 
 def test_each_file_that_is_not_stored_is_named():
     names = tuple(b"%d" % number for number in range(2000))
-    assert Undeclared(left=names, deleted=names).names().not_stored == ((*names, *sorted(names)), 4000)
+    manifest = Manifest(files=Undeclared(left=names, deleted=names).names())
+    assert paths_in(manifest, *LEFT_ON_NODE) == (*names, *sorted(names))

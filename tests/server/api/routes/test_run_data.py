@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from orch.core.acl.principals import Principal
 from orch.core.run_data import manifest as manifests
 from orch.core.run_data import protocol
+from orch.core.run_data.manifest import FileRole
 from orch.model.errors import BadRequest, Conflict, Forbidden, NotFound, Unavailable
 from orch.model.jobs.job_history import HistoryPiece
 from orch.model.run_data.names import ARGUMENTS_PREFIX, STDIN_PREFIX
@@ -61,14 +62,18 @@ async def test_only_read_fs_shows_an_upload(server):
 @cases("capability, edited, hidden", read_fs=("read-fs", 1, 0), read_logs=("read-logs", 0, 1))
 async def test_the_edits_of_an_upload_for(server, monkeypatch, capability, edited, hidden):
     await register(server, "train")
-    data = manifests.encode(manifests.Manifest(edited=(manifests.Entry(b"local/.env"),)))
+    data = manifests.encode(manifests.Manifest(files={FileRole.UNDECLARED: (manifests.Entry(b"local/.env"),)}))
     record = DataRecord(name="g", content=Content(size=len(data), inline=data), needs=b"d" * 32)
     empty = await server.run_data.ask(protocol.DESCRIBE, protocol.Describe(job=OWNER[:2]))
     requests_to(server.run_data, "ask", monkeypatch, replace(empty, generations=((record,),), resume=(record,)))
     shown = msgspec.convert(await call(run_data.describe, server, holder_of(capability), job="train"), type(empty))
     for (one,) in (*shown.generations, shown.resume):
         manifest = manifests.decode(one.content.inline)
-        assert (len(manifest.edited), manifest.hidden_edits, bool(one.needs)) == (edited, hidden, not hidden)
+        assert (len(manifest.of(FileRole.UNDECLARED)), sum(manifest.omitted.values()), bool(one.needs)) == (
+            edited,
+            hidden,
+            not hidden,
+        )
 
 
 @cases("handler", generations=run_data.list_generations, manifests=run_data.describe, expiry=history.result_expiry)

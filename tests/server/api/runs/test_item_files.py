@@ -20,7 +20,7 @@ from tests.support.cases import cases
 
 ROWS = (("out", "directory", 0), ("out/link", "link", 0), ("out/score", "file", 3))
 LISTING = json.dumps([ItemFile(name, kind, 0o644, 0, size, "", "") for name, kind, size in ROWS]).encode()
-FORGED = manifests.encode(manifests.Manifest(entries=(manifests.Entry(b"out", size=1, chunks=b"d" * 32),)))
+FORGED = manifests.encode(manifests.Manifest.plain([manifests.Entry(b"out", size=1, chunks=b"d" * 32)]))
 BLOBS = {
     f"{VALUES_PREFIX}data": b"log0.9" + LISTING,
     f"{VALUES_PREFIX}forged": FORGED,
