@@ -34,6 +34,7 @@ ADDED: Final[frozenset[str]] = frozenset(
         "Evaluation.wanted_workers",
         "JobOptions.run",
         "JobOptions.rerun",
+        "Notification.cause",
         "TaskState.exception",
     }
 )

@@ -356,4 +356,4 @@ def test_a_wait_continues_after_a_temporary_error(
     assert (waited.code, "not now" in waited.err) == (3, True), waited
     with pytest.raises(OrchError, match="exited with code 3"):
         JobHandle(Client(address), f"busy{status}").wait("complete", 30)
-    assert len(seen) == 2
+    assert len(seen) == 3

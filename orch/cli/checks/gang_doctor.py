@@ -74,7 +74,7 @@ def _submit(client: Client, pool: str, gpus: int, image: str, pip: Sequence[str]
 
 def _is_placed(job: JobHandle) -> bool:
     deadline = time.monotonic() + PLACEMENT_TIMEOUT
-    while not job.allocations():
+    while not job.state()["Slots"]:
         if time.monotonic() > deadline:
             return False
         time.sleep(POLL)

@@ -8,11 +8,12 @@ import json
 import time
 from datetime import UTC, datetime
 from html import escape
-from typing import Final
+from typing import Final, NamedTuple
 
 import aiohttp
 
 from orch.model.errors import SystemFailure
+from orch.model.jobs.state import State
 from orch.model.jobs.webhook import Notification, Webhook
 from orch.model.values import SECOND
 
@@ -26,6 +27,13 @@ VERBS: Final = {
 }
 
 
+class Shown(NamedTuple):
+    """A job's state and its cause."""
+
+    state: State
+    cause: str = ""
+
+
 class Refused(SystemFailure):
     """The receiver rejects this message, and would reject it again."""
 
@@ -36,16 +44,18 @@ def signature(secret: str, message_id: str, timestamp: int, body: bytes) -> str:
     return "v1," + base64.b64encode(hmac.digest(key, f"{message_id}.{timestamp}.".encode() + body, "sha256")).decode()
 
 
-def body_of(notice: Notification, form: str, link: str, region: str) -> bytes:
-    """The message in a webhook's format."""
+def body_of(notice: Notification, form: str, link: str, region: str, shown: Shown | None = None) -> bytes:
+    """The message in a webhook's format. An event about a collected job's result has no state to be `shown`."""
     if form == "slack":  # escaped, so that a job's text can neither mention a channel nor make a link
-        job, text = escape(notice.job_id, quote=False), escape(f"{notice.reason}: {notice.message}", quote=False)
+        why = shown.cause if shown and notice.event == "failed" else f"{notice.reason}: {notice.message}"
+        job, text = escape(notice.job_id, quote=False), escape(why, quote=False)
         line = f"Job <{link}|{job}> in namespace {notice.namespace} {VERBS.get(notice.event, notice.event)}\n{text}"
         return json.dumps({"text": line}).encode()
     data = {
         "region": region,
         "namespace": notice.namespace,
         "job": notice.job_id,
+        **(shown._asdict() if shown else {}),
         "reason": notice.reason,
         "message": notice.message,
         "url": link,

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from orch.core.state.rows.tables import Change, Tables
 from orch.core.state.snapshot import Snapshot
+from orch.core.state.workloads.holds import shown_cause
 from orch.core.state.workloads.outcome import COMPLETE, FAILED, job_outcome
 from orch.model.allocs.alloc import Allocation
 from orch.model.allocs.termination import Reason, reason_of, termination_of
@@ -20,7 +21,7 @@ from orch.model.command import DegradedJobsUpdate, NotificationsSettle, WebhookD
 from orch.model.errors import NotFound
 from orch.model.jobs.job import DEAD, Job
 from orch.model.jobs.job_history import JobHistory
-from orch.model.jobs.webhook import MAX_BACKLOG, MAX_MESSAGE, MAX_RECENT, Notification, webhooks_for
+from orch.model.jobs.webhook import MAX_BACKLOG, MAX_CAUSE, MAX_MESSAGE, MAX_RECENT, Notification, webhooks_for
 from orch.model.values import SECOND
 from orch.task.pasting import job_command
 
@@ -118,7 +119,8 @@ def _finished(view: Snapshot, changes: Sequence[Change]) -> Iterator[tuple[Job, 
         is_new = before is None or before.status != DEAD or before.version != job.version
         if is_new and (outcome := job_outcome(view, job)).status in (FAILED, COMPLETE):
             notice = _notice(job, outcome.status, str(outcome.reason), outcome.message)
-            yield job, replace(notice, exit_code=outcome.exit_code)
+            cause = view.rule(shown_cause)(view, job)[:MAX_CAUSE]
+            yield job, replace(notice, exit_code=outcome.exit_code, cause=cause)
 
 
 def _preempted(view: Snapshot, changes: Sequence[Change]) -> Iterator[tuple[Job, Notification]]:

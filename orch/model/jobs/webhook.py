@@ -22,6 +22,7 @@ MAX_BACKLOG: Final = 1000
 """Notifications that may wait for one webhook. Each further notification displaces the oldest."""
 MAX_RECENT: Final = 256
 MAX_MESSAGE: Final = 1000
+MAX_CAUSE: Final = 2000
 
 
 class Webhook(Record):
@@ -42,7 +43,7 @@ class Webhook(Record):
 
 
 class Notification(Record):
-    """One event for one webhook. `id` is the same for each attempt."""
+    """One event for one webhook. `id` is the same for each attempt. `cause` is that of a job that has failed."""
 
     id: str
     namespace: str
@@ -53,6 +54,7 @@ class Notification(Record):
     reason: str = ""
     message: str = ""
     exit_code: int = 0
+    cause: str = ""
 
 
 class DegradedJob(Record):

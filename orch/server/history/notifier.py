@@ -37,6 +37,7 @@ from orch.model.util.backoff import Backoff
 from orch.model.values import DAY, host_port
 from orch.server.api.http.lists import in_time_slices
 from orch.server.api.summaries.health import degraded
+from orch.server.api.summaries.notified import shown_with
 from orch.server.consensus.replica import Replica
 from orch.server.options import is_tls_on
 
@@ -112,8 +113,9 @@ class Notifier:
     ) -> NotificationsSettle:
         settle = partial(NotificationsSettle, namespace=hook.namespace, name=hook.name)
         notice = min(backlog, key=lambda one: (one.time, one.id))
+        shown = await in_time_slices(shown_with(notice, self._replica.store.lasting(), self._clock.now()))
         try:
-            body = body_of(notice, hook.format, self._link(notice), self._settings["region"])
+            body = body_of(notice, hook.format, self._link(notice), self._settings["region"], shown)
             await send(session, hook, notice.id, body)
         except SystemFailure as error:
             if str(error) != hook.last_error:

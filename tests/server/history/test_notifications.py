@@ -42,7 +42,7 @@ def test_a_failure_is_signed_and_links_to_its_job(world, receiver):
     assert message["data"]["url"] == "https://orch.example/ui/jobs/bad@default"
     outcome = world.client.get("/v1/outcome/job/bad").data
     assert [message["data"][key] for key in ("reason", "message")] == [outcome["Reason"], outcome["Message"]]
-    assert message["data"]["exit_code"] == 3
+    assert [message["data"][key] for key in ("state", "cause", "exit_code")] == ["failed", "exited with code 3", 3]
     assert len(receiver.attempts) == 4
     assert len({(path, headers["webhook-id"], body) for path, headers, body in receiver.attempts}) == 1
     for _, headers, body in receiver.attempts:

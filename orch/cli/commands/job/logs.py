@@ -117,21 +117,23 @@ def until_end(call: Call, job_id: str, *, with_logs: bool) -> int:
             streams.run(follows=True)
             if streams.problem and not call.read(api.get_job(job_id))["StatusDescription"]:
                 call.warn(streams.problem)
-        state = _await_end(call, job_id)
-        code = call.read(api.get_outcome_job(job_id))["ExitCode"]
+        state, code = _await_end(call, job_id)
     if code:
         report_end(call, state)
     return code
 
 
-def _await_end(call: Call, job_id: str) -> responses.JobState:
-    """A busy server or an election says nothing about the job, so the wait continues, with one warning."""
+def _await_end(call: Call, job_id: str) -> tuple[responses.JobState, int]:
+    """The job's last state, and the exit code of its outcome.
+
+    A busy server or an election says nothing about the job, so the wait continues, with one warning.
+    """
     index, has_warned = 0, False
     while True:
         try:
             state, meta = api.get_state_job(job_id).exchange(call.client, index=index, wait=POLL)
             if _has_ended(state):
-                return state
+                return state, call.send(api.get_outcome_job(job_id))["ExitCode"]
             index = meta.index
         except OrchError as error:
             if not (error.is_temporary and has_responded(error)):

@@ -4,8 +4,9 @@ import pytest
 
 from orch.core.job_state.state import job_state
 from orch.core.state.snapshots import archive
-from orch.core.state.workloads.holds import DEPENDENCY, failure_of, why_held
+from orch.core.state.workloads.holds import DEPENDENCY, failure_of, shown_cause, why_held
 from orch.core.watchers import gc
+from orch.formats.state.replay import rules_at
 from orch.model.errors import UserError
 from orch.model.values import SECOND
 from tests.support.batch_world import HOUR, World, group
@@ -238,3 +239,11 @@ def test_held_launch_counts_for_prohibit_overlap() -> None:
     world.submit("parent", After=["a"], more={"Periodic": periodic})
     world.wait(200)
     assert [world.job(one).status for one in _children(world)] == ["pending"]
+
+
+def test_level_6_stores_the_outcomes_message_in_place_of_the_cause() -> None:
+    world = World(1)
+    world.submit("a", group(1, exit_code=3))
+    world.wait(20)
+    state, job = world.store.snapshot(), world.job("a")
+    assert shown_cause(state, job) and rules_at(6)[shown_cause](state, job) == ""
