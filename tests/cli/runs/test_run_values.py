@@ -75,6 +75,8 @@ def test_a_package_above_the_upload_names_the_root_that_contains_the_package(tmp
 
     for name in ("a/b", "lib"):
         (tmp_path / name).mkdir(parents=True)
+    for name in ("setup.py", "lib/setup.py"):
+        (tmp_path / name).touch()
     with pytest.raises(BadRequest, match=r"put `-root \.\./\.\.` before the program"):
         packages(**given)
     assert packages(root="../..").pip

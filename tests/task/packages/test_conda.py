@@ -102,12 +102,16 @@ def test_an_environment_without_a_solution_fails_the_run_with_the_solvers_reason
     assert "absent" in capfd.readouterr().err
 
 
-def test_a_replica_on_another_node_gets_the_first_replicas_builds(node, channel, api):
-    os.environ[RELEASE_VARIABLE] = "0123456789abcdef"
-    settings = environment(node, "[tool]")
-    node.run(**settings)
+@pytest.mark.parametrize(("release", "nodes"), [("0123456789abcdef", 1), ("", 2)])
+def test_a_task_on_another_node_gets_the_first_tasks_builds(node, channel, api, monkeypatch, release, nodes):
+    monkeypatch.setattr("orch.task.packages.conda_prefix.digest", lambda *_: "")  # as for a remote channel
+    os.environ[RELEASE_VARIABLE] = release
+    plan = {**node.plan(**environment(node, "[tool]")), "nodes": nodes}
+    before = dict(os.environ)
+    node.start(plan)
     publish_tool(channel, "3.0")
     node.cache = node.root / "another-cache"
-    del os.environ["CONDA_PREFIX"]
-    node.run(**settings)
+    os.environ.clear()
+    os.environ.update(before)
+    node.start(plan)
     assert printed("tool").startswith(f"2.0 {node.cache}")
