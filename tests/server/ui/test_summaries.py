@@ -115,3 +115,9 @@ async def test_summaries_follow_the_token_and_generated_files_plan_no_change(tmp
         for text in ("", "{", '{"TaskGroups": 1}', '{"Job": {"TaskGroups": [{"Tasks": [null]}]}}', "\0"):
             rejected = await api.ok("PUT", "/v1/ui/parse", {"Source": text})
             assert rejected["Job"] is None and rejected["Problems"], text
+
+
+async def test_the_editor_rejects_an_unknown_key_in_json(tmp_path: Path) -> None:
+    async with secured(tmp_path) as api:
+        parsed = await api.ok("PUT", "/v1/ui/parse", {"Source": '{"ID": "a", "TaskGroups": [{"Cuont": 3}]}'})
+        assert (parsed["Job"], [problem["Hint"] for problem in parsed["Problems"]]) == (None, ['Did you mean "Count"?'])

@@ -24,6 +24,7 @@ from orch.model.record import Record
 from orch.model.spec.files.parse_file import api_document
 from orch.model.spec.files.to_hcl import to_hcl
 from orch.model.spec.load import all_problems, check, parse_api
+from orch.model.spec.unknown_keys import unknown_keys
 from orch.model.work import WorkClass
 from orch.server.api.encoding.wire import full
 from orch.server.api.http import callers
@@ -233,7 +234,7 @@ def _parse(request: EditorRequest) -> dict[str, object]:
     job: Any = api_document(request.source.encode("utf-8", "replace"))
     kind = "hcl2" if job is None else "json"
     if job is not None:
-        problems = check(job, FILE_NAME).problems
+        problems = unknown_keys(job, FILE_NAME) or check(job, FILE_NAME).problems
     else:
         parsed = parse_api(
             request.source, request.variables, host=light_host(), flags=request.flags, variables_name=VARIABLES_NAME
