@@ -147,7 +147,10 @@ class JobRegister(Command):
 
 
 class JobDeregister(Command):
-    """Stop a job, or delete it with `purge`. `awaits_nodes`: purged allocations count until they have stopped."""
+    """Stop a job, or delete it with `purge`. `awaits_nodes`: purged allocations count until they have stopped.
+
+    The unfinished jobs below a run are stopped too, unless the command `keeps_children`.
+    """
 
     namespace: str
     job_id: str
@@ -156,6 +159,7 @@ class JobDeregister(Command):
     no_shutdown_delay: bool = False
     submit_time: int = 0
     awaits_nodes: bool = False
+    keeps_children: bool = False
 
 
 class JobRef(Record):

@@ -25,6 +25,8 @@ CANCELLED_RANGES_LEVEL: Final = 7
 """From this level on, a call log has one record for a range of cancelled items."""
 POOL_LEVEL: Final = 7
 """From this level on, a pool's calls are submitted and claimed in batches, and its workers follow its calls."""
+CHILDREN_LEVEL: Final = 7
+"""From this level on, the servers store a run's owner and the runs above a job."""
 ADDED: Final[frozenset[str]] = frozenset(
     {
         "ClusterIdentity.tls_index",
@@ -32,6 +34,10 @@ ADDED: Final[frozenset[str]] = frozenset(
         "DesiredTransition.completes_job",
         "DesiredTransition.job_failure",
         "Evaluation.wanted_workers",
+        "Job.owner_accessor",
+        "Job.parent_runs",
+        "JobDeregister.keeps_children",
+        "JobHistory.parent_runs",
         "JobOptions.run",
         "JobOptions.rerun",
         "Notification.cause",

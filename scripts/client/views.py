@@ -58,7 +58,7 @@ VIEWS: Final[Mapping[str, View]] = {
     "JobVersionTag": View(job.JobVersionTag),
     "Job": View(
         job.Job,
-        optional="RejectedGroups RolloutTime Owner",
+        optional="RejectedGroups RolloutTime Owner OwnerAccessor ParentRuns",
         sent="* TaskGroups Update",
         types={
             "Reschedule": "ReschedulePolicy | None",
@@ -79,7 +79,7 @@ VIEWS: Final[Mapping[str, View]] = {
         job.Job,
         """ID ParentID Name Namespace Datacenters Type Priority Periodic ParameterizedJob Stop Status
         StatusDescription JobSummary CreateIndex ModifyIndex JobModifyIndex SubmitTime""",
-        optional="NodePool Multiregion Meta Owner Outcome OverflowRegion",
+        optional="NodePool Multiregion Meta Owner ParentRuns Outcome OverflowRegion",
         subset="The list stub of a job.",
         types={
             "Periodic": "bool",

@@ -12,5 +12,6 @@ with the most literal characters wins, and an exact name hides every glob.
 - `submitting.py`: the capabilities that a job's volumes, CSI plugins and Ray driver tasks require
 - `identities.py`, `grants.py`: verifying a login JWT, and applying binding rules to its claims
 - `workload_identity.py`: the claims that a task or service gets
+- `run_owners.py`: the rights with which a run starts and reads other runs
 - `hardening.py`: the checklist of docs/security.md
 """

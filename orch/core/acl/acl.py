@@ -65,16 +65,25 @@ def _strongest(rules: Iterable[Rule]) -> tuple[str, frozenset[str]]:
 
 
 class ACL:
-    """Decides whether an operation is allowed; without policies nothing is."""
+    """Decides whether an operation is allowed; without policies nothing is.
 
-    __slots__ = ("_named", "_paths", "_single", "is_management", "workload")
+    With `only_namespace`, the policies' rules for all other namespaces grant nothing.
+    """
+
+    __slots__ = ("_named", "_paths", "_single", "is_management", "only_namespace", "workload")
 
     def __init__(
-        self, policies: Iterable[Rules] = (), *, is_management: bool = False, workload: Workload | None = None
+        self,
+        policies: Iterable[Rules] = (),
+        *,
+        is_management: bool = False,
+        workload: Workload | None = None,
+        only_namespace: str = "",
     ) -> None:
         held = tuple(policies)
         self.is_management = is_management
         self.workload = workload
+        self.only_namespace = only_namespace
         self._named: Final[Mapping[str, Mapping[str, frozenset[str]]]] = {
             key: _merged(rule for rules in held for rule in rules.named[key])
             for key in ("namespace", "node_pool", "host_volume")
@@ -94,13 +103,13 @@ class ACL:
         """Whether any of the capabilities is granted in the namespace; `*` means in at least one namespace."""
         if self.is_management:
             return True
-        if namespace == ANY:
+        if namespace == ANY and not self.only_namespace:
             return any(not given.isdisjoint(capabilities) for given in self._named["namespace"].values())
         return not self._given("namespace", namespace).isdisjoint(capabilities)
 
     def knows(self, namespace: str) -> bool:
         """Whether any capability is granted in the namespace; `*` means in at least one namespace."""
-        if namespace == ANY and not self.is_management:
+        if namespace == ANY and not (self.is_management or self.only_namespace):
             return _is_open(self._named["namespace"])
         return self._has_any("namespace", namespace)
 
@@ -149,6 +158,8 @@ class ACL:
         """Whether the operation (list, read, write or destroy) is allowed on a variable."""
         if self.is_management:
             return True
+        if self.only_namespace not in ("", namespace):
+            return False
         key, own = f"{namespace}\0{path}", self.workload
         if key not in self._paths and own is not None and own.namespace == namespace and path in own.own_paths:
             return operation in ("list", "read")
@@ -159,6 +170,10 @@ class ACL:
         return self.is_management or any("write" in given for given in self._paths.values())
 
     def _given(self, kind: str, name: str) -> frozenset[str]:
+        if kind == "namespace" and self.only_namespace:
+            if name not in (ANY, self.only_namespace):
+                return NOTHING
+            name = self.only_namespace
         return closest(self._named[kind], name) or NOTHING
 
     def _has_any(self, kind: str, name: str) -> bool:

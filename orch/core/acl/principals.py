@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from functools import lru_cache
 from hmac import compare_digest
 from typing import Final, NamedTuple
@@ -14,6 +14,7 @@ from orch.core.acl.capabilities import DENY
 from orch.core.acl.policy import Rule, Rules, read_policy
 from orch.core.state.snapshot import Snapshot
 from orch.model.errors import Forbidden, UserError
+from orch.model.jobs.job import Job
 from orch.model.options.server import ACL_ENABLED
 from orch.model.run_data.names import release_of, variable_path
 from orch.model.runs.kinds import owns_secrets
@@ -32,6 +33,8 @@ class Principal(NamedTuple):
     token: ACLToken | None = None
     alloc_id: str = ""
     """The allocation whose workload identity authenticated the request."""
+    run: Job | None = None
+    """Set while that allocation acts for its run's owner, whose token and privileges this principal then has."""
 
     @property
     def accessor(self) -> str:
@@ -108,6 +111,11 @@ def workload_policies(state: Snapshot, own: Workload) -> tuple[ACLPolicy, ...]:
     return tuple(policy for policy in state.acl_policies() if _is_for(policy, own))
 
 
+def confined_acl(policies: Iterable[ACLPolicy], namespace: str) -> ACL:
+    """What the policies grant outside of namespaces, and in this one namespace."""
+    return _merged(tuple(map(_source, policies)), only_namespace=namespace)
+
+
 def _is_for(policy: ACLPolicy, own: Workload) -> bool:
     """Whether a policy is attached to this workload's namespace, job, group or task."""
     wanted = policy.job_acl or {}
@@ -140,6 +148,6 @@ def _emptied(rule: Rule) -> Rule:
 
 
 @lru_cache(maxsize=4096)
-def _merged(sources: tuple[_Source, ...], workload: Workload | None = None) -> ACL:
+def _merged(sources: tuple[_Source, ...], workload: Workload | None = None, only_namespace: str = "") -> ACL:
     """Equal privileges give the same object, so streams can detect a change by identity."""
-    return ACL((source.rules() for source in sources), workload=workload)
+    return ACL((source.rules() for source in sources), workload=workload, only_namespace=only_namespace)

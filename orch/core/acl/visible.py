@@ -10,9 +10,14 @@ from collections.abc import Callable, ItemsView, Iterator, Mapping, ValuesView
 from typing import Any, Final
 
 from orch.core.acl.acl import ACL
+from orch.core.acl.principals import Principal
 from orch.core.state.snapshot import Snapshot
+from orch.core.state.workloads.child_runs import is_below
 from orch.core.state.workloads.progress import JobProgress
+from orch.model.allocs.alloc import Allocation
 from orch.model.command import Event
+from orch.model.jobs.job import Job
+from orch.model.jobs.job_history import JobHistory
 from orch.model.jobs.policies import ScalingPolicy
 from orch.model.jobs.service import ServiceRegistration
 from orch.model.nodes.node import Node, NodePool
@@ -37,6 +42,7 @@ MANY: Final = (
     "data_records", "system_jobs", "present_allocs", "changed_allocs", "kept_histories", "unfinished_chunks",
     "data_segments", "restored_segments", "endpoints", "endpoint_tokens", "changed_jobs", "versions_published_by",
     "versions_made_from", "data_names", "lost_histories", "unarchived_histories", "results_until", "described_jobs",
+    "jobs_below", "owned_runs",
 )  # fmt: skip
 """Methods that return several records."""
 OF_JOB: Final[Mapping[str, Any]] = {
@@ -122,6 +128,37 @@ class VisibleState(Snapshot):
     def rows(self, table: str) -> Mapping[Any, Any]:
         """A whole table by its Nomad name."""
         return _VisibleRows(super().rows(table), self.shows)
+
+
+class _RunsState(VisibleState):
+    """What a run sees with its owner's rights: of all jobs, only itself and the jobs below it."""
+
+    __slots__ = ("_run", "_whole")
+
+    def __init__(self, state: Snapshot, acl: ACL, capabilities: tuple[str, ...], run: Job) -> None:
+        super().__init__(state, acl, capabilities)
+        self._run = run
+        self._whole = state
+
+    def shows(self, record: Any) -> bool:
+        if not super().shows(record):
+            return False
+        if isinstance(record, QuotaSpec | Namespace | Node | NodePool | HostVolume | CSIVolume | CSIPlugin):
+            return True
+        if isinstance(record, Job | JobHistory):
+            job: Job | JobHistory | None = record
+        elif isinstance(record, Allocation):
+            job = self._whole.job_of(record)
+        else:
+            job = self._whole.job(self._run.namespace, getattr(record, "job_id", ""))
+        return job is not None and ((isinstance(job, Job) and job.id == self._run.id) or is_below(job, self._run))
+
+
+def state_for(state: Snapshot, principal: Principal, capabilities: tuple[str, ...]) -> Snapshot:
+    """The state as this caller sees it. `capabilities` as for `VisibleState`."""
+    if principal.run is not None:
+        return _RunsState(state, principal.acl, capabilities, principal.run)
+    return state if principal.acl.is_management else VisibleState(state, principal.acl, capabilities)
 
 
 class _VisibleRows(Mapping[Any, Any]):

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from operator import attrgetter
 from typing import Final, NamedTuple
 
+from orch.core.broker.parent_holds import held_by_parents
 from orch.core.job_state import allocs
 from orch.core.job_state.holders import Holders, Holding
 from orch.core.job_state.releases import release_state
@@ -144,6 +145,8 @@ def holding_of(view: Snapshot, job: Job, holders: Holders | None = None) -> Hold
 
 
 def _why_unplaced(view: Snapshot, job: Job, holders: Holders | None) -> str:
+    if by_parents := held_by_parents(view, job):
+        return by_parents
     return "; ".join(filter(None, (waiting_of(view, job).message, holding_of(view, job, holders).text)))
 
 

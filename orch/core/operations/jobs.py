@@ -10,8 +10,10 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from orch.core.acl.members import member_name
+from orch.core.broker.parent_holds import held_by_parents
 from orch.core.operations.base import Decision, JobOperation, operation
 from orch.core.operations.context import CheckedJob, Context
+from orch.core.operations.parent_runs import CallingTask, calling_run, family_of
 from orch.core.operations.pinning import pin_submission
 from orch.core.operations.preconditions import JOB
 from orch.core.operations.replies import evaluation_of, job_reply
@@ -39,6 +41,7 @@ from orch.model.jobs.history import JobSubmission
 from orch.model.jobs.holds import dependencies_of
 from orch.model.jobs.job import RUNNING, SERVICE, Job, Task, TaskGroup
 from orch.model.jobs.policies import ScalingPolicy
+from orch.model.levels import CHILDREN_LEVEL
 from orch.model.responses.write_responses import JobDeregisterResponse, JobRegisterResponse
 from orch.model.scheduling import evaluation as words
 from orch.model.spec.diffs.diff import update_problem
@@ -120,6 +123,7 @@ class RegisterJob(JobOperation[JobRegisterResponse]):
     eval_priority: int = 0
     submission: JobSubmission | None = None
     idempotency_token: str = ""
+    caller: CallingTask | None = None
 
     def guarded_object(self) -> tuple[str, str] | None:
         return super().guarded_object() or ((JOB, self.job_id) if self.enforce_index else None)
@@ -163,6 +167,7 @@ def store_job(
     """Write an accepted job with its evaluation; an unchanged job is only evaluated (R-106)."""
     job = with_user(snapshot, job, options.submitter, is_manager=options.is_manager)
     existing = snapshot.job(job.namespace, job.id)
+    family = family_of(snapshot, job, options.submitter, options.caller)
     if options.enforce_index:
         enforce_index(existing, options.job_modify_index)
     if existing is not None and (problem := update_problem(existing, job)):
@@ -188,8 +193,12 @@ def store_job(
     if job.is_multiregion:
         job = job.changed(rollout_time=context.now)
     owner = owner_of(snapshot, job.namespace, options.submitter)
+    job = job.changed(submit_time=context.now, nomad_token_id=options.submitter, owner=owner, **family._asdict())
+    if existing is None and job.parent_runs:
+        blocked = held_by_parents(snapshot, job.changed(create_index=snapshot.index + 1))
+        warnings = add_warnings(warnings, [blocked] if blocked else [])
     command = JobRegister(
-        job=job.changed(submit_time=context.now, nomad_token_id=options.submitter, owner=owner),
+        job=job,
         namespace=job.namespace,
         eval=evaluation,
         preserve_counts=options.preserve_counts and job.endpoint is None,  # `with_replicas` has kept the count
@@ -274,9 +283,12 @@ class DeregisterJob(JobOperation[JobDeregisterResponse]):
     purge: bool = False
     eval_priority: int = 0
     no_shutdown_delay: bool = False
+    keeps_children: bool = False
+    caller: CallingTask | None = None
 
     def decide(self, snapshot: Snapshot, context: Context) -> Decision[JobDeregisterResponse]:
         job = snapshot.job(self.namespace, self.job_id)
+        calling_run(snapshot, self.caller, job)
         if job is None:
             commands = _purges_of_history(snapshot, self.namespace, self.job_id, context.now) if self.purge else ()
             return Decision(commands, lambda index: _stopped(0, ""))
@@ -291,6 +303,7 @@ class DeregisterJob(JobOperation[JobDeregisterResponse]):
             no_shutdown_delay=self.no_shutdown_delay,
             submit_time=context.now,
             awaits_nodes=self.purge,
+            keeps_children=self.keeps_children and snapshot.level >= CHILDREN_LEVEL,
         )
         return Decision((command,), lambda index: _stopped(index, evaluation.id if evaluation else ""))
 

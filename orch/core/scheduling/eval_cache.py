@@ -35,7 +35,8 @@ from orch.reconcile.view import new_id
 MAX_CACHED_EVALS: Final = 64
 _OWN: Final = frozenset(
     {"id", "name", "meta", "payload", "parent_id", "dispatch_idempotency_token", "nomad_token_id", "submit_time",
-     "create_index", "modify_index", "job_modify_index", "version", "task_groups", "owner"}
+     "create_index", "modify_index", "job_modify_index", "version", "task_groups", "owner", "owner_accessor",
+     "parent_runs"}
 )  # fmt: skip
 """Job fields that affect only the names in its first placement. Groups are compared separately."""
 _kind_of: Final = itemgetter(*(name for name in Job.model_fields if name not in _OWN))

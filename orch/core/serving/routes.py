@@ -9,9 +9,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, NamedTuple, final
 
+from orch.core.acl.run_owners import endpoint_secret, owner_token
 from orch.core.state.snapshot import Snapshot
+from orch.model.errors import Forbidden
 from orch.model.jobs.job import Job
-from orch.model.serving.endpoints import DEFAULT_PORT, RELAY_PORT, TOKENS, endpoint_path, relay_key
+from orch.model.serving.endpoints import DEFAULT_PORT, RELAY_PORT, TOKENS, endpoint_path, relay_key, token_digest
 from orch.model.serving.routes import Route, Target, Update
 from orch.model.spec.intake.endpoints import port_of
 from orch.model.util.sizes import parse_bytes
@@ -22,29 +24,37 @@ _MAX_REQUEST_BYTES: Final = 1 << 62
 
 
 class _Indexes(NamedTuple):
-    """The state indexes of what a route is made from. While these indexes stay, the route is not rebuilt."""
+    """The state indexes of what a route is made from, and the runs' tokens. While these stay, so does the route."""
 
     job: int
     allocs: int
     tokens: int
+    run_digests: frozenset[str]
 
 
 @final
 class Routes:
     """Tells one ingress which routes have changed since its last update (stateful)."""
 
-    def __init__(self) -> None:
+    def __init__(self, owner_secret: str = "") -> None:
+        self._owner_secret = owner_secret
+        self._expiry: int | None = None
+        """When the first token expires whose run may call an endpoint."""
         self._sent: dict[str, Route] = {}
         """The routes that the ingress has, by the endpoint's path."""
         self._indexes: dict[str, _Indexes] = {}
         self._state_index: int | None = None
         """The last change of any job, allocation or token that `changes` has seen; None before the first call."""
 
-    def changes(self, state: Snapshot) -> Update | None:
+    def changes(self, state: Snapshot, now: int = 0) -> Update | None:
         """The update to send; None if nothing has changed. The first call returns all routes."""
-        state_index = state.table_index("jobs", "allocs", TOKENS)
-        if state_index == self._state_index:
+        state_index = state.table_index("jobs", "allocs", TOKENS, "acl_token", "acl_policy", "acl_roles")
+        has_expired = self._expiry is not None and self._expiry <= now
+        if state_index == self._state_index and not has_expired:
             return None
+        self._expiry = None
+        namespaces = {job.namespace for job in state.endpoints()}
+        run_digests = {namespace: self._run_digests(state, namespace, now) for namespace in namespaces}
         is_first = self._state_index is None
         self._state_index = state_index
         tokens_index = state.table_index(TOKENS)
@@ -53,10 +63,10 @@ class Routes:
         for job in state.endpoints():
             path = endpoint_path(job.namespace, job.id)
             allocs_index = state.job_allocs_index(job.namespace, job.id)
-            indexes[path] = _Indexes(job.modify_index, allocs_index, tokens_index)
+            indexes[path] = _Indexes(job.modify_index, allocs_index, tokens_index, run_digests[job.namespace])
             if indexes[path] == self._indexes.get(path):
                 continue
-            route = _route(state, job)
+            route = _route(state, job, run_digests[job.namespace])
             if route != self._sent.get(path):
                 self._sent[path] = route
                 changed.append(route)
@@ -68,8 +78,22 @@ class Routes:
             return None
         return Update(tuple(changed), removed, is_whole=is_first)
 
+    def _run_digests(self, state: Snapshot, namespace: str, now: int) -> frozenset[str]:
+        """The digests of the tokens with which the namespace's runs call its endpoints. Notes their first expiry."""
+        digests = set()
+        for run in state.owned_runs(namespace):
+            try:
+                token = owner_token(state, run, now, self._owner_secret)
+            except Forbidden:
+                continue
+            if secret := endpoint_secret(state, run, token):
+                digests.add(token_digest(secret))
+            if token.expiration_time:
+                self._expiry = min(self._expiry or token.expiration_time, token.expiration_time)
+        return frozenset(digests)
 
-def _route(state: Snapshot, job: Job) -> Route:
+
+def _route(state: Snapshot, job: Job, run_digests: frozenset[str]) -> Route:
     """An endpoint's route. A stopped endpoint keeps its route, without targets."""
     assert job.endpoint is not None, "the state lists only endpoints"
     # With `localhost`, the program gets the `Host` header of a local caller instead of the real caller's.
@@ -87,7 +111,7 @@ def _route(state: Snapshot, job: Job) -> Route:
         host_header=host_header,
         is_stopped=job.stop,
         targets=() if job.stop else tuple(_targets(state, job)),
-        digests=frozenset(token.digest for token in tokens),
+        digests=run_digests.union(token.digest for token in tokens),
     )
 
 

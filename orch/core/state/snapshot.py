@@ -155,6 +155,14 @@ class Snapshot:
         """The children of a periodic or parameterized job."""
         return self._tables.jobs_by_parent.find((namespace, job_id))
 
+    def jobs_below(self, namespace: str, job_id: str) -> tuple[Job, ...]:
+        """The jobs that have this ID among their parent runs, in no fixed order."""
+        return tuple(self._tables.jobs_below.find((namespace, job_id)))
+
+    def owned_runs(self, namespace: str) -> tuple[Job, ...]:
+        """The unfinished runs that may act for their owners."""
+        return self._tables.owned_runs.find(namespace)
+
     def dispatched_job(self, namespace: str, job_id: str, token: str) -> Job | None:
         """The child of a parameterized job that was dispatched with this idempotency token."""
         return next(iter(self._tables.jobs_by_token.find((namespace, job_id, token))), None) if token else None

@@ -166,7 +166,7 @@ class Job(JobBlock):
         region namespace id name type priority all_at_once datacenters node_pool constraints affinities task_groups
         update multiregion spreads periodic parameterized_job reschedule migrate meta ui orch
     """
-    OMIT_EMPTY = frozenset({"RejectedGroups", "RolloutTime", "Owner"})
+    OMIT_EMPTY = frozenset({"RejectedGroups", "RolloutTime", "Owner", "OwnerAccessor", "ParentRuns"})
 
     stop: bool = about(hcl="", default=False)
     region: str = about("Region that runs the job.", default="global")
@@ -231,6 +231,10 @@ class Job(JobBlock):
     """When this version of a multi-region job was submitted. Scaling keeps the time, and so the release."""
     owner: str = about(hcl="", is_bookkeeping=True, is_derived=True)
     """The team member who submitted or dispatched the job, as `TEAM/MEMBER`. The name outlasts the member's token."""
+    owner_accessor: str = about(hcl="", is_bookkeeping=True, is_derived=True)
+    """The accessor ID of the token that has started this run's tasks. The run starts other jobs with its rights."""
+    parent_runs: Items[str] = about(hcl="", is_bookkeeping=True, is_derived=True)
+    """The IDs of the runs above this job, outermost first. The last of these runs has submitted the job."""
 
     class Input:
         reschedule: ReschedulePolicy | None = about("Default policy for replacing failed allocations.")
@@ -254,6 +258,11 @@ class Job(JobBlock):
     def run(self) -> Run | None:
         """The `run` block, if the job is a run."""
         return None if self.orch is None else self.orch.run
+
+    @property
+    def parent_run(self) -> str:
+        """The ID of the run that has submitted the job; empty if no run has."""
+        return self.parent_runs[-1] if self.parent_runs else ""
 
     @property
     def is_gang(self) -> bool:

@@ -85,7 +85,7 @@ class JobHistory(Record):
     `record` shows the job at `record_index`. `output_bytes` is the size of the job's own records, and 0 once they
     have been evicted from the servers; only the checkpoint needs `checkpoint_bytes` of them. A purged job keeps its
     row until the archive has deleted the job's objects. `outputs_kept_on` is a node whose spool has the
-    outputs. `after` has the job's dependencies.
+    outputs. `after` has the job's dependencies, and `parent_runs` the runs above the job.
 
     No limit evicts a job that `is_kept`. The job's `webhooks` were told that its result stays until `expires_at`.
     `eviction` is the last eviction of the outputs or the checkpoint.
@@ -110,6 +110,7 @@ class JobHistory(Record):
     webhooks: tuple[str, ...] = ()
     expires_at: int = 0
     eviction: HistoryLoss | None = None
+    parent_runs: tuple[str, ...] = ()
 
     @property
     def key(self) -> HistoryKey:

@@ -151,6 +151,8 @@ class Job(TypedDict):
     RejectedGroups: NotRequired[list[str] | None]
     RolloutTime: NotRequired[Sent[int]]
     Owner: NotRequired[Sent[str]]
+    OwnerAccessor: NotRequired[Sent[str]]
+    ParentRuns: NotRequired[list[str] | None]
     Reschedule: "blocks.ReschedulePolicy | None"
     Migrate: "blocks.MigrateStrategy | None"
 
@@ -210,6 +212,7 @@ class JobListStub(TypedDict):
     Multiregion: NotRequired["blocks.Multiregion | None"]
     Meta: NotRequired[dict[str, str] | None]
     Owner: NotRequired[str]
+    ParentRuns: NotRequired[list[str] | None]
     Outcome: NotRequired[str]
     OverflowRegion: NotRequired[str]
 

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
 from fnmatch import fnmatchcase
 from pathlib import PurePosixPath
 from typing import Final
@@ -49,6 +50,10 @@ class ListedJob(Record):
     outputs: tuple[str, ...] = ()
     """The paths that the run has named as outputs."""
     published: tuple[str, ...] = ()
+    parent_runs: tuple[str, ...] = ()
+    """The IDs of the runs above the job, outermost first."""
+    unfinished_children: int = 0
+    """At any depth."""
 
 
 class JobListing(Record):
@@ -60,6 +65,22 @@ class JobListing(Record):
     jobs: tuple[ListedJob, ...] = ()
     counts: Mapping[str, int] = {}
     collected_count: int = 0
+
+
+def as_tree(jobs: Sequence[ListedJob]) -> list[tuple[int, ListedJob]]:
+    """The jobs with their depths. Each job follows the nearest listed run above it, and otherwise the order stays."""
+    by_key = {(job.namespace, job.id): job for job in jobs}
+    children: defaultdict[tuple[str, str] | None, list[ListedJob]] = defaultdict(list)
+    for job in jobs:
+        above = ((job.namespace, run_id) for run_id in reversed(job.parent_runs))
+        children[next((key for key in above if key in by_key and by_key[key].index < job.index), None)].append(job)
+    tree = []
+    todo = [(0, job) for job in reversed(children[None])]
+    while todo:
+        depth, job = todo.pop()
+        tree.append((depth, job))
+        todo += [(depth + 1, child) for child in reversed(children.pop((job.namespace, job.id), []))]
+    return tree
 
 
 def is_run_id(job_id: str) -> bool:

@@ -367,7 +367,8 @@ class HistoryKeeper:
         size = max(self._output_bytes(key), NOTHING_STORED if has_result(job) or index.has_generations(job) else 0)
         if size > NOTHING_STORED:
             row = replace(row, webhooks=tuple(sorted({name for name, _ in subscriptions(job)})))
-        return replace(row, record=piece, output_bytes=size, after=dependencies_of(job)), data
+        row = replace(row, after=dependencies_of(job), parent_runs=tuple(job.parent_runs))
+        return replace(row, record=piece, output_bytes=size), data
 
     async def _endpoint_record(self, job: Job) -> Addition | None:
         """Also of a service that is no longer an endpoint, whose record would otherwise never show its end."""

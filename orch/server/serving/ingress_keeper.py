@@ -144,10 +144,10 @@ class IngressKeeper:
         return True
 
     async def _send_routes(self, writer: asyncio.StreamWriter, is_applied: asyncio.Event) -> None:
-        routes = Routes()
+        routes = Routes(self._server.owner_secret)
         while True:
             began, index = time.monotonic(), self._server.state().index
-            update = routes.changes(self._server.state())
+            update = routes.changes(self._server.state(), self._server.clock.now())
             rest = max(SCAN_SECONDS, 10 * (time.monotonic() - began))  # scans take at most a tenth of the time
             if update is not None:
                 is_applied.clear()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from hashlib import blake2b
 
 from msgspec.structs import replace
 
@@ -12,8 +13,26 @@ from orch.core.state.workloads.jobs import drop_kept_versions
 from orch.core.state.workloads.status import count_queued, refresh_job
 from orch.model.command import EvalDelete, EvalUpdate
 from orch.model.errors import Conflict
+from orch.model.jobs.job import Job
 from orch.model.scheduling import evaluation as states
 from orch.model.scheduling.evaluation import Evaluation
+
+
+def derived_evaluation(job: Job, triggered_by: str, view: Snapshot, now: int) -> Evaluation:
+    """An evaluation that the state store makes itself. Every server derives the same ID from the entry and the job."""
+    digest = blake2b(repr((view.index, job.namespace, job.id)).encode(), digest_size=16).hexdigest()
+    return Evaluation(
+        id="-".join((digest[:8], digest[8:12], digest[12:16], digest[16:20], digest[20:])),
+        namespace=job.namespace,
+        priority=job.priority,
+        type=job.type,
+        triggered_by=triggered_by,
+        job_id=job.id,
+        job_modify_index=job.job_modify_index,
+        status=states.PENDING,
+        create_time=max(now, job.submit_time),
+        modify_time=max(now, job.submit_time),
+    )
 
 
 def write_eval(evaluation: Evaluation, view: Snapshot, *, into: Tables) -> None:

@@ -9,12 +9,11 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Sequence
-from hashlib import blake2b
 from typing import Final
 
 from msgspec.structs import replace
 
-from orch.core.state.apply.evals import write_evals
+from orch.core.state.apply.evals import derived_evaluation, write_evals
 from orch.core.state.rows.tables import Change, JobKey, Tables
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.workloads.holds import dependency_problem, failure_of, slots_of_parent, was_met
@@ -23,7 +22,6 @@ from orch.core.state.workloads.status import refresh_job
 from orch.model.jobs.holds import JobDependency, JobHold, children_limit, dependencies_of
 from orch.model.jobs.job import BATCH, DEAD, Job
 from orch.model.scheduling import evaluation as words
-from orch.model.scheduling.evaluation import Evaluation
 
 STOPPED: Final = "the job was stopped"
 
@@ -155,20 +153,7 @@ def _admit(parent: JobKey, view: Snapshot, now: int, *, into: Tables) -> None:
 
 def _release(job: Job, view: Snapshot, now: int, *, into: Tables) -> None:
     if not job.is_template:
-        digest = blake2b(repr((view.index, job.namespace, job.id)).encode(), digest_size=16).hexdigest()
-        evaluation = Evaluation(
-            id="-".join((digest[:8], digest[8:12], digest[12:16], digest[16:20], digest[20:])),
-            namespace=job.namespace,
-            priority=job.priority,
-            type=job.type,
-            triggered_by=words.JOB_REGISTER,
-            job_id=job.id,
-            job_modify_index=job.job_modify_index,
-            status=words.PENDING,
-            create_time=max(now, job.submit_time),
-            modify_time=max(now, job.submit_time),
-        )
-        write_evals((evaluation,), view, into=into)
+        write_evals((derived_evaluation(job, words.JOB_REGISTER, view, now),), view, into=into)
     write_hold((job.namespace, job.id), None, view, into=into)
 
 

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from orch.core.state.apply.evals import write_evals
+from orch.core.state.apply.evals import derived_evaluation, write_evals
 from orch.core.state.rows.tables import Tables
 from orch.core.state.snapshot import Snapshot
+from orch.core.state.workloads.child_runs import unfinished_below
 from orch.core.state.workloads.jobs import preserve, remove_job, set_stable, with_scaling, write_job
 from orch.core.state.workloads.purged_allocs import hold_purged
 from orch.core.state.workloads.releases import check_release
@@ -25,7 +26,8 @@ from orch.model.command import (
 )
 from orch.model.errors import Conflict, NotFound, UserError
 from orch.model.jobs.history import LaunchRecord, ScalingHistory
-from orch.model.jobs.job import Job
+from orch.model.jobs.job import SERVICE, Job
+from orch.model.scheduling.evaluation import JOB_DEREGISTER
 from orch.model.values import SECOND
 
 MAX_SCALING_EVENTS = 20
@@ -43,6 +45,10 @@ def register_job(command: JobRegister, view: Snapshot, *, into: Tables) -> None:
         return
     view.rule(check_release)(view, job)
     existing = view.job(job.namespace, job.id)
+    if existing is None and job.parent_run and not job.parent_id:
+        _check_parent_run(job, view)
+    if existing is not None and job.stop and not existing.stop:
+        _stop_children(existing, job.submit_time, view, into=into)
     if existing is not None and (command.preserve_counts or command.preserve_resources):
         job = preserve(job, existing, counts=command.preserve_counts, resources=command.preserve_resources)
     write_job(job, view, submission=command.submission, into=into)
@@ -50,6 +56,22 @@ def register_job(command: JobRegister, view: Snapshot, *, into: Tables) -> None:
         return
     if command.eval is not None:
         write_evals((replace(command.eval, job_modify_index=view.index),), view, into=into)
+
+
+def _check_parent_run(job: Job, view: Snapshot) -> None:
+    """A child that was in flight during its parent's stop must not escape that stop. Raises: Conflict."""
+    parent = view.job(job.namespace, job.parent_run)
+    if parent is None or parent.stop:
+        raise Conflict(f'run "{job.parent_run}" was stopped, so it can no longer start jobs')
+
+
+def _stop_children(run: Job, now: int, view: Snapshot, *, into: Tables) -> None:
+    """Stop all unfinished jobs below the run, in the entry that stops the run. No leader change can come between."""
+    for child in unfinished_below(view, run):
+        _stop_job(JobDeregister(namespace=child.namespace, job_id=child.id, submit_time=now), view, into=into)
+        if not child.is_template:
+            evaluation = derived_evaluation(child, JOB_DEREGISTER, view, now)
+            write_evals((replace(evaluation, type=SERVICE, job_modify_index=view.index),), view, into=into)
 
 
 def _note_launch(job: Job, view: Snapshot, *, into: Tables) -> bool:
@@ -94,6 +116,9 @@ def deregister_job(command: JobDeregister, view: Snapshot, *, into: Tables) -> N
 
     The evaluation is stored even if the job does not exist (R-107), so that leftover allocations are stopped.
     """
+    job = view.job(command.namespace, command.job_id)
+    if job is not None and not command.keeps_children:
+        _stop_children(job, command.submit_time, view, into=into)
     rejection: UserError | None = None
     try:
         _stop_job(command, view, into=into)

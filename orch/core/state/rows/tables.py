@@ -381,6 +381,10 @@ class Tables:
         of_job, is_live = attrgetter("namespace", "job_id"), lambda r: not r.is_terminal
         self.nodes_by_pool = self.nodes.by(attrgetter("node_pool"))
         self.jobs_by_parent = self.jobs.by(lambda r: (r.namespace, r.parent_id) if r.parent_id else None)
+        self.jobs_below = self.jobs.by_each(lambda r: _in_namespace(r.namespace, r.parent_runs))
+        self.owned_runs = self.jobs.by(
+            lambda r: r.namespace if r.owner_accessor and r.status != DEAD and not r.stop else None
+        )
         self.system_jobs = self.jobs.by(lambda r: r.type == SYSTEM and not r.stop)
         self.described_jobs = self.jobs.by(lambda r: bool(r.status_description))
         self.endpoints = self.jobs.by(lambda r: True if r.orch is not None and r.orch.endpoint is not None else None)

@@ -145,6 +145,7 @@ def delete_job(
     purge: bool | None = None,
     no_shutdown_delay: bool | None = None,
     global_: bool | None = None,
+    keep_children: bool | None = None,
     if_match: str | None = None,
     **options: Unpack[Options],
 ) -> Request[responses.JobDeregisterResponse]:
@@ -156,6 +157,7 @@ def delete_job(
             "purge": purge,
             "no_shutdown_delay": no_shutdown_delay,
             "global": global_,
+            "keep_children": keep_children,
             "if_match": if_match,
             **options,
         },

@@ -82,6 +82,8 @@ def job_stub(job: Job, summary: JobSummary | None, *, with_meta: bool) -> dict[s
     }
     if job.owner:
         stub["Owner"] = job.owner
+    if job.parent_runs:
+        stub["ParentRuns"] = list(job.parent_runs)
     if with_meta:
         stub["Meta"] = dict(job.meta) or None
     return stub

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final, final
 
@@ -18,14 +19,19 @@ from orch.common.stalls import metered
 from orch.core.acl.acl import ACL
 from orch.core.acl.denials import DENIED, require
 from orch.core.acl.principals import Expired, Principal, is_on, principal_of_claims, principal_of_secret
-from orch.core.acl.visible import VisibleState
+from orch.core.acl.run_owners import acting_for_owner, owner_token
+from orch.core.acl.visible import state_for
+from orch.core.operations.parent_runs import CallingTask
 from orch.core.state.snapshot import Snapshot
-from orch.model.errors import ACLDisabled, BadRequest, Forbidden, Unauthorized, UserError
+from orch.model.errors import ACLDisabled, BadRequest, Forbidden, NotFound, Unauthorized, UserError
+from orch.model.levels import CHILDREN_LEVEL, FINALIZE
+from orch.model.runs.kinds import has_result
 from orch.server.api.http import audit, callers
 from orch.server.api.http.freshness import Freshness
-from orch.server.api.http.permissions import PUBLIC, SELF, Need
+from orch.server.api.http.permissions import PUBLIC, SELF, is_own_job
 from orch.server.api.http.query import Query
 from orch.server.api.http.routes import Call, Found, Raw, Route
+from orch.server.api.http.run_scopes import SCOPES
 from orch.server.server import Server
 
 RECHECK_SECONDS: Final = 1.0
@@ -36,6 +42,8 @@ ON: Final = ("acl", "auth_methods", "login")
 OFF: Final = ("unsupported",)
 """Route modules: those in `ON` need ACLs enabled; the `/v1/acl/` routes of `OFF` exist only with ACLs disabled."""
 NO_TOKEN: Final = "No token was sent: `orch context env` prints the variables for curl, nomad and Terraform"
+NO_CHILD: Final = "a run reads and changes only the jobs that it has started"
+NO_OWNER: Final = f"only a run that was submitted after `{FINALIZE}` can start and read other runs"
 NOBODY: Final = Principal(ACL())
 
 
@@ -81,6 +89,18 @@ async def check_task(server: Server, freshness: Freshness, token: str) -> None:
         authorizer.principal(server.state(), token)
 
 
+def calling_task(server: Server, query: Query) -> CallingTask | None:
+    """The task that has sent a write, also when ACLs are disabled; None for any other caller."""
+    state = server.state()
+    principal = query.principal
+    if query.token and not is_on(server.settings):
+        with suppress(UserError):  # without ACLs, a token need not be valid
+            principal = Authorizer(server).principal(state, query.token)
+    if not principal.alloc_id or state.level < CHILDREN_LEVEL:
+        return None
+    return CallingTask(principal.alloc_id, acts_for_owner=principal.run is not None)
+
+
 @final
 class Authorizer:
     """Admits permitted requests, and passes the caller to their handlers."""
@@ -104,7 +124,7 @@ class Authorizer:
     async def screen(self, route: Route, query: Query) -> None:
         """Check what can be checked before the request's body is read. Raises: Forbidden."""
         if route.needs is not PUBLIC:
-            await self._check(route.needs, query)
+            await self._check(route, query)
 
     async def admit(self, route: Route, query: Query) -> tuple[Route, Query]:
         """The route and query to continue with. Raises: Forbidden."""
@@ -112,18 +132,19 @@ class Authorizer:
         if need is PUBLIC:
             return route, replace(query, principal=NOBODY)
         if route.kind == "read":
-            return replace(route, handler=self._reader(need, route.handler)), query
+            return replace(route, handler=self._reader(route)), query
         is_late = need.is_late and query.text("ws_handshake") == "true" and not query.token
         if not is_late:
-            query = replace(query, principal=await self._check(need, query))
+            query = replace(query, principal=await self._check(route, query))
         elif (entry := audit.current.get()) is not None:
             entry.awaits_token = True
         if route.kind == "raw":
-            return replace(route, handler=self._stream(need, route.handler, is_late=is_late)), query
+            return replace(route, handler=self._stream(route, is_late=is_late)), query
         return route, query
 
-    def _allowed(self, need: Need, state: Snapshot, query: Query) -> Principal:
+    def allowed(self, route: Route, state: Snapshot, query: Query) -> Principal:
         """The caller. Raises: Forbidden if the caller lacks the permission."""
+        need = route.needs
         try:
             principal = self.principal(state, query.token)
         except Expired as error:
@@ -132,29 +153,50 @@ class Authorizer:
             raise Forbidden(DENIED) from error
         if (entry := audit.current.get()) is not None:
             entry.identify(principal)
+        if principal.alloc_id:
+            principal = self._for_owner(route, state, query, principal) or principal
         require(lambda acl: need.check(acl, state, query), principal.acl, lambda: query.namespace)
         return principal
 
-    async def _check(self, need: Need, query: Query) -> Principal:
-        server = self._server
+    def _for_owner(self, route: Route, state: Snapshot, query: Query, task: Principal) -> Principal | None:
+        """The task with the rights of its run's owner; None if the task's own rights decide. Raises: Forbidden."""
+        scope = SCOPES.get((query.method, route.path))
+        if scope is None:
+            return None
+        has_own_rights = is_own_job(task.acl, query) or task.acl.grants_anything()
+        if has_own_rights and route.needs.check(task.acl, state, query):
+            return None
+        alloc = state.alloc(task.alloc_id)
+        run = None if alloc is None else state.job_of(alloc)
+        if run is None or not has_result(run):
+            return None
+        if not run.owner_accessor:
+            raise Forbidden(f"{DENIED}: {NO_OWNER}")
+        if not scope(state, query, run):
+            raise Forbidden(f"{DENIED}: {NO_CHILD}")
+        token = owner_token(state, run, self._server.clock.now(), self._server.owner_secret)
+        return acting_for_owner(state, task, run, token)
+
+    async def _check(self, route: Route, query: Query) -> Principal:
+        server, need = self._server, route.needs
         if need.finds is not None and not server.replica.is_leader and need.finds(server.state(), query) is None:
             await server.replica.read_barrier()  # the leader may already have the object
-        return self._allowed(need, server.state(), query)
+        return self.allowed(route, server.state(), query)
 
-    def _reader(self, need: Need, handler: Any) -> Any:
+    def _reader(self, route: Route) -> Any:
         def read(state: Snapshot, query: Query) -> Found:
-            principal = self._allowed(need, state, query)
-            view = state if principal.acl.is_management else VisibleState(state, principal.acl, need.shows)
-            found: Found = handler(view, replace(query, principal=principal))
+            principal = self.allowed(route, state, query)
+            view = state_for(state, principal, route.needs.shows)
+            found: Found = route.handler(view, replace(query, principal=principal))
             return found
 
         return read
 
-    def _stream(self, need: Need, handler: Raw, *, is_late: bool) -> Raw:
+    def _stream(self, route: Route, *, is_late: bool) -> Raw:
         async def stream(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
-            shown = _Shown(self, need, query, is_late=is_late)
+            shown = _Shown(self, route, query, is_late=is_late)
             query = replace(query, present=shown.present if is_late else None)
-            working = asyncio.ensure_future(_metered(handler, server, query, request))
+            working = asyncio.ensure_future(_metered(route.handler, server, query, request))
             watching = asyncio.ensure_future(shown.until_refused())
             try:
                 await asyncio.wait((working, watching), return_when=asyncio.FIRST_COMPLETED)
@@ -180,9 +222,9 @@ async def _metered(handler: Any, server: Server, query: Query, request: web.Requ
 class _Shown:
     """The token of one stream."""
 
-    def __init__(self, authorizer: Authorizer, need: Need, query: Query, *, is_late: bool) -> None:
+    def __init__(self, authorizer: Authorizer, route: Route, query: Query, *, is_late: bool) -> None:
         self._authorizer = authorizer
-        self._need = need
+        self._route = route
         self._query = query
         self._is_missing = is_late
 
@@ -193,7 +235,7 @@ class _Shown:
         except ValueError, AttributeError:
             token = ""
         self._query = replace(self._query, token=token)
-        self._authorizer._allowed(self._need, self._authorizer._server.state(), self._query)
+        self._authorizer.allowed(self._route, self._authorizer._server.state(), self._query)
         self._is_missing = False
         if (entry := audit.current.get()) is not None:
             entry.finish(101)
@@ -205,8 +247,8 @@ class _Shown:
         while not self._is_missing:
             await asyncio.sleep(RECHECK_SECONDS)
             try:
-                principal = self._authorizer._allowed(self._need, self._authorizer._server.state(), self._query)
-            except Forbidden:
+                principal = self._authorizer.allowed(self._route, self._authorizer._server.state(), self._query)
+            except Forbidden, NotFound:
                 return
-            if self._need.is_exact and principal.acl is not self._query.principal.acl:
+            if self._route.needs.is_exact and principal.acl is not self._query.principal.acl:
                 return

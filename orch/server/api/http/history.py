@@ -12,6 +12,7 @@ from typing import Final
 from orch.core.state.rows.prefixes import find_by_prefix
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.store import StateStore
+from orch.core.state.workloads.child_runs import is_below
 from orch.core.state.workloads.job_history import collected_job, history_of_alloc, history_of_job, holds, is_in_state
 from orch.formats import run_meta
 from orch.model.jobs.job_history import FinalRecord, HistoryPiece, JobHistory
@@ -67,8 +68,10 @@ async def with_history(
     if row is None or row.record is None:
         return admitted
     admitted.handler(server.replica.store.lasting(), query)
-    principal = query.principal if authorizer is None else authorizer.principal(server.state(), query.token)
+    principal = query.principal if authorizer is None else authorizer.allowed(route, server.state(), query)
     if not principal.acl.allows(row.namespace, "read-job"):
+        return admitted
+    if principal.run is not None and not is_below(row, principal.run):
         return admitted
     if (past := await last_state(server, row)) is None:
         return admitted

@@ -117,20 +117,20 @@ def _may_read_files(acl: ACL, state: Snapshot, query: Query) -> bool:
     return alloc is None or acl.allows(alloc.namespace, *enough)
 
 
-def _is_own_job(acl: ACL, query: Query) -> bool:
+def is_own_job(acl: ACL, query: Query) -> bool:
     own = acl.workload
     return own is not None and (own.namespace, own.job) == (query.namespace, query.text("job"))
 
 
 def _may_read_blobs(acl: ACL, state: Snapshot, query: Query) -> bool:
     is_private = blobs.is_private(query.path.get("name", ""))
-    return _is_own_job(acl, query) or (not is_private and acl.allows(query.namespace, "read-logs", "read-fs"))
+    return is_own_job(acl, query) or (not is_private and acl.allows(query.namespace, "read-logs", "read-fs"))
 
 
 def may_read_upload(query: Query) -> bool:
     """An upload holds a whole project, which may include credentials, so `read-logs` is not enough."""
     acl = query.principal.acl
-    return acl.is_management or _is_own_job(acl, query) or acl.allows(query.namespace, "read-fs")
+    return acl.is_management or is_own_job(acl, query) or acl.allows(query.namespace, "read-fs")
 
 
 def _may_write_chunks(acl: ACL, state: Snapshot, query: Query) -> bool:
@@ -148,7 +148,7 @@ def _may_read_chunks(acl: ACL, state: Snapshot, query: Query) -> bool:
 def _may_write_blob(acl: ACL, state: Snapshot, query: Query) -> bool:
     """Submitters upload input. Only the job's own tasks write results, which the caller will unpickle."""
     is_input = blobs.writer_of(query.path["name"]) in (blobs.Writer.SUBMITTER, blobs.Writer.TEAM)
-    return _is_own_job(acl, query) or (is_input and acl.allows(query.namespace, "submit-job", "register-job"))
+    return is_own_job(acl, query) or (is_input and acl.allows(query.namespace, "submit-job", "register-job"))
 
 
 def _may_read_history_health(acl: ACL, state: Snapshot, query: Query) -> bool:
@@ -233,7 +233,7 @@ EVENTS: Final = Need(OPEN.check, is_exact=True)
 EXEC: Final = Need(_may_run_commands, finds=_alloc, is_late=True)
 LIST_VOLUMES: Final = Need(_may_list_volumes)
 LIST_WEBHOOKS: Final = Need(_may_list_webhooks)
-OWN_JOB: Final = Need(lambda acl, _, query: _is_own_job(acl, query))
+OWN_JOB: Final = Need(lambda acl, _, query: is_own_job(acl, query))
 READ_BLOBS: Final = Need(_may_read_blobs)
 READ_CHUNKS: Final = Need(_may_read_chunks)
 READ_FILES: Final = Need(_may_read_files, finds=_alloc)

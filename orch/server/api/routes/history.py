@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from orch.common.protocols.to_node import LogsRequest
 from orch.core.operations.results import KeepResult
 from orch.core.state.rows.prefixes import ID_LENGTH
+from orch.core.state.workloads.child_runs import is_below
 from orch.core.state.workloads.job_history import (
     collected_job,
     histories,
@@ -79,6 +80,8 @@ async def collected_jobs(server: Server, query: Query) -> Any:
         if row.record is not None and row.record.is_readable
     }
     rows = [row for key, row in newest.items() if state.job(*key) is None and acl.allows(key[0], "list-jobs")]
+    if (run := query.principal.run) is not None:
+        rows = [row for row in rows if is_below(row, run)]
     rows.sort(key=lambda row: (row.job_id != prefix, -row.updated_at))
     return [
         {"ID": row.job_id, "Namespace": row.namespace, "Outcome": row.outcome, "FinishTime": row.updated_at}

@@ -34,6 +34,7 @@ from orch.model.spec.intake.prepare import add_warnings, prepare
 from orch.model.values import DEFAULT_NAMESPACE, DEFAULT_REGION
 from orch.server.api.driver_checks import ConfigFindings, check_configs
 from orch.server.api.encoding.bodies import Blob, Unsigned
+from orch.server.api.http.auth import calling_task
 from orch.server.api.http.if_match import if_match, if_match_param
 from orch.server.api.http.permissions import STOP_JOB, somewhere, spaces
 from orch.server.api.http.query import Query, Rejected
@@ -154,10 +155,12 @@ async def register(server: Server, query: Query) -> JobRegisterResponse:
         idempotency_token=query.text("idempotency_token"),
     )
     if (across := await off_loop(query, partial(spanning, job))) is not None:
+        if query.principal.run is not None:
+            raise BadRequest("a run starts jobs only in its own region: omit `regions` and `multiregion`")
         response = await multiregion.submit(server, replace(registration, job=across))
     else:
         multiregion.check_not_away(server.state(), registration.namespace, registration.job_id)
-        response = await ask(server, registration)
+        response = await ask(server, replace(registration, caller=calling_task(server, query)))
     if kill_warning:
         response = {**response, "Warnings": add_warnings(response["Warnings"], [kill_warning])}
     return {**response, "Warnings": add_warnings(response["Warnings"], configs.warnings)}
@@ -200,10 +203,20 @@ def scope_of(query: Query, *, is_checked: bool = True) -> JobScope:
     "/v1/job/{job_id:.*}",
     methods=("DELETE",),
     needs=STOP_JOB,
-    params={"eval_priority": int, "purge": bool, "no_shutdown_delay": bool, "global": bool, **IF_MATCH},
+    params={
+        "eval_priority": int,
+        "purge": bool,
+        "no_shutdown_delay": bool,
+        "global": bool,
+        "keep_children": bool,
+        **IF_MATCH,
+    },
 )
 async def deregister(server: Server, query: Query) -> JobDeregisterResponse:
-    """Stop a job, or purge it. `global` stops a multi-region job in all of its regions."""
+    """Stop a job, or purge it. `global` stops a multi-region job in all of its regions.
+
+    The jobs that a run has started are stopped with that run, unless the request has `keep_children`.
+    """
     is_global, priority = query.flag("global"), query.number("eval_priority") or 0
     check_priority(priority)
     options = StopOptions(
@@ -213,8 +226,17 @@ async def deregister(server: Server, query: Query) -> JobDeregisterResponse:
         eval_priority=priority,
     )
     key = query.namespace, query.path["job_id"]
-    request = DeregisterJob(options.purge, priority, options.no_shutdown_delay, **scope_of(query))
+    request = DeregisterJob(
+        purge=options.purge,
+        eval_priority=priority,
+        no_shutdown_delay=options.no_shutdown_delay,
+        keeps_children=query.flag("keep_children"),
+        caller=calling_task(server, query),
+        **scope_of(query),
+    )
     is_checked = request.if_match is not None
+    if query.principal.run is not None:  # no child spans regions
+        return await ask(server, request)
     if (reply := await multiregion.stop(server, key, options, is_global=is_global, is_checked=is_checked)) is not None:
         return reply
     warning = multiregion.local_stop_warning(server, key)

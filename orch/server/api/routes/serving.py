@@ -5,12 +5,16 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Awaitable, Callable
+from pathlib import Path
 from typing import Any, Final
 
 import msgspec
+from cryptography import x509
+from cryptography.hazmat.primitives.serialization import Encoding
 
 from orch.common.protocols import to_server
 from orch.core.acl.principals import is_on
+from orch.core.acl.run_owners import endpoint_secret, owner_token
 from orch.core.operations.endpoints import CreateEndpointToken, RevokeEndpointToken, find_endpoint
 from orch.core.operations.sizes import check_size
 from orch.model.errors import BadRequest, OrchError
@@ -18,6 +22,7 @@ from orch.model.record import Record
 from orch.model.serving.endpoint_load import EndpointQuery, EndpointStatus, EndpointTokenInfo, IngressInfo
 from orch.model.spec.intake.networks import BRIDGE
 from orch.model.work import WorkClass
+from orch.server.api.connections.tls import files_of
 from orch.server.api.http import permissions
 from orch.server.api.http.idempotency import name_of
 from orch.server.api.http.query import Query
@@ -116,6 +121,29 @@ async def list_endpoint_tokens(server: Server, query: Query) -> Any:
     job = find_endpoint(server.state(), query.namespace, query.path["name"])
     tokens = sorted(server.state().endpoint_tokens(job.namespace, job.id), key=lambda token: token.create_time)
     return msgspec.to_builtins([EndpointTokenInfo(token.name, token.owner, token.create_time) for token in tokens])
+
+
+@call("/v1/runs/endpoint-token", methods=("GET",), needs=WRITE, work=WorkClass.WAITING)
+async def show_run_token(server: Server, query: Query) -> Any:
+    """For a run: the `Token` with which it calls all endpoints of its namespace, until the run ends."""
+    run = query.principal.run
+    if run is None:
+        raise BadRequest("only a run has such a token: create one with `orch endpoint token`")
+    state = server.state()
+    secret = endpoint_secret(state, run, owner_token(state, run, server.clock.now(), server.owner_secret))
+    query.demand(bool(secret))
+    await _sync(server, state.index)
+    return {"Token": secret}
+
+
+@call("/v1/runs/ingress-ca", methods=("GET",), needs=READ)
+async def show_ca(server: Server, query: Query) -> Any:
+    """The cluster's `CA` certificates as PEM, for a task that calls an endpoint; empty if the servers have none."""
+    files = files_of(server.settings)
+    if files is None or not files.ca:
+        return {"CA": ""}
+    certificates = x509.load_pem_x509_certificates(await asyncio.to_thread(Path(files.ca).read_bytes))
+    return {"CA": "".join(certificate.public_bytes(Encoding.PEM).decode() for certificate in certificates)}
 
 
 async def _change_token(server: Server, request: CreateEndpointToken | RevokeEndpointToken) -> Any:

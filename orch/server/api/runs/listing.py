@@ -12,11 +12,12 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from orch.core.acl.visible import VisibleState
+from orch.core.acl.visible import state_for
 from orch.core.job_state import condition
 from orch.core.job_state.holders import Holders
 from orch.core.state.rows.steps import finish, in_steps
 from orch.core.state.snapshot import Snapshot
+from orch.core.state.workloads.child_runs import unfinished_below
 from orch.model.errors import OrchError
 from orch.model.jobs.job import DEAD, Job
 from orch.model.jobs.job_history import JobHistory
@@ -28,6 +29,7 @@ from orch.server.api.http.history import last_state
 from orch.server.api.http.lists import in_time_slices
 from orch.server.api.http.query import Query
 from orch.server.api.runs.causes import cause_of, may_see_exceptions
+from orch.server.api.runs.family import missing_parents, select_below
 from orch.server.api.runs.item_counts import read_counts
 from orch.server.api.runs.labels import label_of, may_read_command
 from orch.server.api.runs.selection import Wanted, select
@@ -47,10 +49,15 @@ MAX_RECORDS: Final = 100
 async def list_jobs(server: Server, query: Query) -> JobListing:
     """For a caller who may read jobs. Raises: BadRequest."""
     wanted, now = Wanted.of(query), time.time_ns()
-    state = VisibleState(server.replica.store.lasting(), query.principal.acl, ("read-job",))
+    state = state_for(server.replica.store.lasting(), query.principal, ("read-job",))
     most = MAX_RECORDS if wanted.is_filtered else wanted.finished
-    found = await in_time_slices(select(state, wanted, now, most_collected=most))
-    listed = (*found.unfinished, *found.finished)
+    if query.principal.run is None:
+        found = await in_time_slices(select(state, wanted, now, most_collected=most))
+    else:
+        found = await in_time_slices(select_below(state, wanted, query.principal.run, now))
+    listed = [*found.unfinished, *found.finished]
+    if query.principal.run is None and not wanted.is_filtered:
+        listed += await in_time_slices(missing_parents(state, listed, now))
     row_of = partial(_row, state, query, now=now, present=state, holders=Holders(state))
     rows = await in_time_slices(in_steps(listed, lambda one: row_of(one.job, one.status)))
     runs: list[Run | None] = [Run(one.job, server.state) for one in listed]
@@ -108,6 +115,8 @@ def _row(
         inputs=tuple(map(str, sources_of(job))),
         outputs=tuple(path.removeprefix(f"{CODE}/") for path in outputs),
         published=tuple(version.label for version in present.versions_published_by(job.namespace, job.id)),
+        parent_runs=tuple(job.parent_runs),
+        unfinished_children=len(unfinished_below(present, job)),
     )
 
 
@@ -129,7 +138,8 @@ async def _collected(
             )
         elif run is None and not wanted.is_filtered:
             namespace, job_id, index = history.key
-            found.append((ListedJob(id=job_id, namespace=namespace, state=state, index=index, is_finished=True), None))
+            row = ListedJob(id=job_id, namespace=namespace, state=state, index=index, is_finished=True)
+            found.append((replace(row, parent_runs=history.parent_runs), None))
     return found
 
 

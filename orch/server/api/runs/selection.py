@@ -135,7 +135,8 @@ def _newest(
 
 def _own_runs(state: Snapshot, wanted: Wanted, indexes: Sequence[JobIndex], now: int) -> Steps[list[Listed]]:
     """The caller's open runs, and enough of the runs that were created or ended last. Only these are counted."""
-    jobs = {(job.namespace, job.id): job for job in open_jobs(state, indexes) if wanted.accepts(job)}
+    candidates = (job for job in open_jobs(state, indexes) if not (job.parent_runs and job.status == DEAD))
+    jobs = {(job.namespace, job.id): job for job in candidates if wanted.accepts(job)}
     order_of = EndedRunsOf if wanted.is_by_activity else RunsOf
     orders = [(index, order_of(user)) for index in indexes for user in wanted.users(index.namespace)]
     newest = newest_of(orders, None if wanted.finished is None else wanted.finished + len(jobs))

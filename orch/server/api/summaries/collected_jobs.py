@@ -87,7 +87,7 @@ def _candidates(state: Snapshot, query: Query, now: int) -> Steps[tuple[list[Job
     """The jobs that can be on the requested page or before it, newest first, and the counts of all by status."""
     indexes = yield from job_indexes(state, query.namespaces, now)
     counts, orders = Counter[str](), []
-    visits_all = needs_every_job(query)
+    visits_all, parent = needs_every_job(query), query.text("parent")
     for index in indexes:
         for kind, count in index.collected().items():
             counts[kind.status] += count
@@ -95,8 +95,8 @@ def _candidates(state: Snapshot, query: Query, now: int) -> Steps[tuple[list[Job
                 orders.append((index, kind))
     found: list[JobHistory] = []
     for batch in batches(newest_of(orders, None if visits_all else page_number(query) * PAGE_SIZE)):
-        keys = [key for key in batch if key[1].startswith(query.text("parent"))]
-        found += filter(None, (collected_job(state, *key) for key in keys))
+        rows = filter(None, (collected_job(state, *key) for key in batch))
+        found += [row for row in rows if row.job_id.startswith(parent) or parent in row.parent_runs]
         yield
     return found, counts
 
@@ -126,7 +126,7 @@ def _matching(query: Query, candidates: Sequence[JobHistory], labels: _Labels) -
     for batch in batches(candidates):
         for history in batch:
             label = labels.get(_blob_name(history), _Label())
-            if parent not in ("", label.parent_id) or accessor not in (None, label.accessor):
+            if parent not in ("", label.parent_id, *history.parent_runs) or accessor not in (None, label.accessor):
                 continue
             job = Job(
                 id=history.job_id,

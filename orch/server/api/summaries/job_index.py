@@ -75,7 +75,7 @@ class EndedRunsOf(NamedTuple):
 
 
 class RunsOf(NamedTuple):
-    """Names the order of one user's runs, open or settled, by create index."""
+    """Names the order of the runs that one user has started directly, open or settled, by create index."""
 
     user: str
 
@@ -166,7 +166,7 @@ class JobIndex:
         if job is None:
             forget_health(self.namespace, job_id)
         positions: list[tuple[Hashable, Position]] = []
-        if job is not None and has_result(job):
+        if job is not None and has_result(job) and not job.parent_runs:
             positions.append((RunsOf(user_of(job)), (job.create_index, job_id)))
         if job is not None and job.status != DEAD:
             return True, _Entry(tuple(positions))
@@ -190,7 +190,7 @@ class JobIndex:
         if job is not None:
             of_job = yield from job_condition(state, job, now)
             status, healths = of_job.state, of_job.tally.counts
-            positions.append((Finished(status, bool(job.parent_id)), (job.submit_time, job_id)))
+            positions.append((Finished(status, bool(job.parent_id or job.parent_runs)), (job.submit_time, job_id)))
             if has_result(job):
                 positions.append((EndedRunsOf(user_of(job)), (job.modify_index, job_id)))
         elif (row := collected_job(state, self.namespace, job_id)) and row.outcome and row.record:

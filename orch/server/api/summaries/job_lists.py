@@ -92,9 +92,19 @@ def _is_listed(query: Query, status: str, *, is_child: bool) -> bool:
     return not is_child or status in ATTENTION or is_filtered
 
 
+def _children_of(state: Snapshot, namespace: str, parent: str) -> list[Job]:
+    """The launches of a periodic or parameterized job, or the jobs below a run."""
+    return [*state.jobs_by_parent(namespace, parent), *state.jobs_below(namespace, parent)]
+
+
+def _is_child(job: Job) -> bool:
+    """An unfinished child of a run is listed like any job, since it may hold GPUs long after its parent has ended."""
+    return bool(job.parent_id or (job.parent_runs and job.status == DEAD))
+
+
 def _all_rows(state: Snapshot, query: Query, indexes: Sequence[JobIndex], now: int) -> Steps[list[Listed]]:
     search, parent = query.text("search").lower(), query.text("parent")
-    jobs = state.jobs_by_parent(query.namespace, parent) if parent else state.jobs(query.namespaces)
+    jobs = _children_of(state, query.namespace, parent) if parent else state.jobs(query.namespaces)
     if query.flag("mine"):
         jobs = (job for job in jobs if job.nomad_token_id == query.principal.accessor)
     chosen: list[Job] = []
@@ -138,7 +148,7 @@ def job_page(state: Snapshot, query: Query, now: int, collected: Collected | Non
             return {"ID": job.id, "Namespace": job.namespace, "Status": listed.status, "IsCollected": True}
         return _row(state, query, job, now, holders) | workload(state, query, job)
 
-    current = [one for one in rows if not one.job.parent_id or _is_listed(query, one.status, is_child=True)]
+    current = [one for one in rows if _is_listed(query, one.status, is_child=_is_child(one.job))]
     return page_of(
         [*current, *collected.rows],
         query,

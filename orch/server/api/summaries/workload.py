@@ -31,6 +31,8 @@ def workload(state: Snapshot, query: Query, job: Job) -> dict[str, str | float]:
         "Commit": label.commit,
         "ItemCount": label.item_count,
         "Owner": job.owner or submitter(state, query, job),
+        "ParentRun": job.parent_run,
+        "Children": len(state.jobs_below(job.namespace, job.id)),
         "GPUs": gpu_count(job),
         "MemoryMB": _memory_mb(job),
         "StartTime": start,

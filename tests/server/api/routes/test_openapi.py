@@ -103,11 +103,12 @@ def _without_null(schema: Mapping[str, Any]) -> Any:
 
 UNDOCUMENTED: Mapping[str, str] = {
     "serve_region hello": "it is for the servers of other regions",
-    "cancel_calls cancel_ranges exchange_calls read_outcomes run_data submit_call": (
+    "cancel_calls cancel_ranges exchange_calls read_outcomes run_data submit_call withdraw_calls": (
         "it is for the workers of a function run and for the SDK"
     ),
     "version_manifests shared_block": "it is for the downloads of the SDK",
     "preview_restore": "it is for the restore commands",
+    "show_ca show_run_token": "it is for the SDK inside a run",
     "unsupported": "it answers for what is not there",
     "alloc_exec port_forward": "OpenAPI has no words for websockets",
     "ui ui_data ui_gang_log ui_live": "it is for browsers",
