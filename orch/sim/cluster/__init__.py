@@ -9,7 +9,7 @@ implementations on an in-memory disk. `host.py` simulates a machine with the rea
 deadlines, periodic launches, and that terminal statuses are final. After the last fault the cluster must converge, and
 each job's history must be linearizable (`orch.sim.linearizable`).
 
-`orch.sim.gangs`, `orch.sim.quotas` and `orch.sim.starvation` add batch workloads with their own
+`orch.sim.gangs`, `orch.sim.quotas`, `orch.sim.starvation` and `orch.sim.child_runs` add batch workloads with their own
 invariants. `orch.sim.job_states` compares each job's state with a plain model.
 
 `mutants.py` injects bugs to test the checkers; `orch sim -mutants` reports how soon each is found. Short searches miss

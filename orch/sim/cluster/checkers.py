@@ -25,6 +25,7 @@ from orch.model.scheduling.evaluation import ALLOC_STOP, FAILED_FOLLOW_UP, PENDI
 from orch.model.values import SECOND
 from orch.reconcile.descriptions import RESCHEDULED
 from orch.sim.checkers import Violation
+from orch.sim.child_runs import check_families
 from orch.sim.gangs import check_batch
 from orch.sim.guarantees import Guarantees
 from orch.sim.order import OrderChecker
@@ -79,6 +80,7 @@ class ClusterCheckers:
             if node is not None:
                 check_node(node, state.allocs_by_node(node_id))
         check_batch(events, state)
+        check_families(events, state)
         check_quotas(events, state, self._running)
         self._order.check(events, state)
         self._guarantees.check(events, state)

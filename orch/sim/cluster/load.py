@@ -21,6 +21,7 @@ from orch.model.errors import NoLeader, NotFound, OrchError, Timeout
 from orch.model.scheduling.deployment import PAUSED
 from orch.model.values import SECOND, Json
 from orch.server.server import Server
+from orch.sim.child_runs import family_requests
 from orch.sim.cluster.checkers import EVERY
 from orch.sim.cluster.world import Cluster
 from orch.sim.gangs import batch_requests
@@ -60,6 +61,8 @@ class Users:
             self._cluster.spawn(self._work(f"user-{number}"))
         if self._cluster.options.seed % 4 == 1:
             self._cluster.spawn(self._crowd_out())
+        if self._cluster.options.seed % 4 == 3:
+            self._cluster.spawn(self._start_children())
 
     def end(self) -> None:
         """Stop sending new requests."""
@@ -114,6 +117,19 @@ class Users:
             if job:
                 with suppress(NoLeader, Timeout):
                     await self._ask(servers, "job.register", Job=job, JobID=job["ID"], Namespace="default")
+
+    async def _start_children(self) -> None:
+        """Act as runs that start runs, and as the users who stop those runs."""
+        servers, rng = self._cluster.ask_from("user-0"), Random(f"family/{self._cluster.options.seed}")
+        for serial in count():
+            await asyncio.sleep(2.0)
+            if self._is_over:
+                return
+            if leader := self._cluster.leader():
+                requests = family_requests(leader.state(), serial, rng)
+                self.active += 1
+                await _at_once(self._quietly(servers, operation, **arguments) for operation, arguments in requests)
+                self.active -= 1
 
     async def _ask(self, servers: Servers, operation: str, **arguments: Any) -> Any:
         request = Ask(operation=operation, arguments=pack(arguments))
