@@ -37,6 +37,9 @@ def _for_token(call: Call, missing: str) -> str:
     )
     if not call.client.token and not is_owner(call):
         return f"No ACL token was sent. {suggestion}"
+    if call.client.socket_path and call.client.token.count(".") == 2:  # a workload identity
+        needs = f" The request needs {missing}." if missing else ""
+        return f"A run has its owner's rights only to start jobs, and to read and stop those jobs.{needs}"
     try:
         token = call.send(api.get_acl_token_self())
     except Forbidden, NotFound:

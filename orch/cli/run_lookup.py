@@ -67,7 +67,8 @@ def _own_latest_run(call: Call) -> ListedJob:
         raise Failure(
             f"You have no recent run. `{call.program} run` starts a run, and `{call.program} ls` lists all jobs"
         )
-    return max(listing.jobs, key=lambda job: job.index)
+    # What a run has started is not the user's latest run. Inside a run, the list has only such jobs.
+    return max(listing.jobs, key=lambda job: (-len(job.parent_runs), job.index))
 
 
 def _announce(call: Call, job: ListedJob, label: str) -> str:

@@ -25,7 +25,7 @@ def confirmed_jobs(call: Call, words: Sequence[str], *, is_dry_run: bool = False
         is_whole = bool(named) or found[0].id == word
         is_obvious &= is_whole and not is_pattern(word) and sum(not job.is_finished for job in found) < 2
         chosen += found
-    jobs = list({(job.namespace, job.id): job for job in chosen if not job.is_finished}.values())
+    jobs = list({(job.namespace, job.id): job for job in chosen if _has_work(job)}.values())
     if not jobs:
         state = f"{chosen[0].id} has already finished ({chosen[0].state})" if len(chosen) == 1 else ""
         call.say(
@@ -41,6 +41,10 @@ def confirmed_jobs(call: Call, words: Sequence[str], *, is_dry_run: bool = False
     if not is_obvious and not call.on("yes"):
         confirm(call, f"Stop {amount}? [y/N]")
     return jobs
+
+
+def _has_work(job: ListedJob) -> bool:
+    return not job.is_finished or job.unfinished_children > 0
 
 
 def _by_prefix(call: Call, prefix: str) -> Sequence[ListedJob]:

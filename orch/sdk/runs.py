@@ -17,6 +17,7 @@ from orch.sdk.client.sync_client import Client
 from orch.sdk.connection import current_connection
 from orch.sdk.jobs.handle import JobHandle, register
 from orch.sdk.jobs.pinned_inputs import submission_lines
+from orch.sdk.launch.import_guard import check_not_importing
 from orch.sdk.launch.retries import patiently
 from orch.sdk.launch.settings import arrays
 from orch.sdk.launch.settings.idle_gpus import check_launcher
@@ -38,6 +39,7 @@ def start(
     shown_as: str = "",
 ) -> JobHandle:
     """Upload the input, and register the job that runs it. `needed`: files to upload even if they are ignored."""
+    check_not_importing()
     cluster = options.settings.get("cluster")
     run = options.prepare(
         name, plan, entries, needed, shown_as=shown_as, connect=lambda: (cluster or current_connection()).client

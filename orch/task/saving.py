@@ -50,5 +50,13 @@ def save_complete(*, wait: bool = False) -> None:
         sys.stderr.write(f"orch: {reason}\n")
 
 
+def _lacks(name: str) -> object:
+    raise AttributeError(
+        f"orch is not installed in this task, so there is no orch.{name}: to start runs from this run, add orch to its "
+        "project or its image"
+    )
+
+
 if __name__ == "orch":
+    __getattr__ = _lacks
     _give_way()

@@ -131,11 +131,14 @@ def _release(call: Call, alloc_id: str) -> None:
 
 
 def _end(call: Call, job: JobHandle) -> str:
-    """Stop a job that has not ended, or else say why it ended early. Returns the reason of its outcome."""
+    """Stop a job that has not ended, or else say why it ended early. Returns the reason of its outcome.
+
+    For its user the shell has simply ended, so the runs that were started in the shell keep running.
+    """
     try:
         outcome = job.outcome()
         if outcome["Status"] == "unfinished":
-            job.stop()
+            call.send(api.delete_job(job.id, namespace=job.namespace or None, keep_children=True))
         elif outcome["Status"] != "complete":
             call.warn(f"Job {job.id} has ended: {outcome['Message']}")
     except OrchError as error:

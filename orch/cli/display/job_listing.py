@@ -11,12 +11,14 @@ from orch.cli.display.columns import fitted
 from orch.cli.display.render import NARROWEST, age, duration, table
 from orch.cli.display.run_summary import listed_command
 from orch.cli.display.terminal import one_line
-from orch.model.runs.listing import JobListing, ListedJob
+from orch.model.runs.listing import JobListing, ListedJob, as_tree
 
 SHOWN_UNFINISHED: Final = 50
 SHOWN_FINISHED: Final = 10
 MAX_CAUSE_LENGTH: Final = 200
 BLANK: Final = "-"
+CHILD_MARK: Final = "\\_ "
+MAX_INDENTS: Final = 4
 
 
 def show_listing(call: Call, listing: JobListing, *, all_of_them: str) -> None:
@@ -33,7 +35,12 @@ def show_listing(call: Call, listing: JobListing, *, all_of_them: str) -> None:
 
 
 def job_table(call: Call, jobs: Sequence[ListedJob]) -> str:
-    """A cause is too wide for a terminal's row, and goes below the row. A pipe gets one line for each job."""
+    """A cause is too wide for a terminal's row, and goes below the row. A pipe gets one line for each job.
+
+    A child follows its parent. A terminal indents the child; a pipe gets a column, so that each line starts with an ID.
+    """
+    tree = as_tree(jobs)
+    jobs = [job for _, job in tree]
     columns: dict[str, Callable[[ListedJob], str]] = {"ID": lambda job: job.id}
     if any(map(_own_name, jobs)):
         columns["Name"] = _own_name
@@ -46,14 +53,19 @@ def job_table(call: Call, jobs: Sequence[ListedJob]) -> str:
         "Duration": lambda job: duration(round(job.duration / 10**9)) if job.duration else "",
         "GPUs": lambda job: f"{job.gpus:g}" if job.gpus else "",
         "Submitted": lambda job: age(job.submit_time),
-        "Command": _command,
     }
+    if not call.is_terminal and any(job.parent_runs for job in jobs):
+        columns["Parent"] = lambda job: job.parent_runs[-1] if job.parent_runs else ""
+    columns["Command"] = _command
     rows = [list(columns), *([one_line(cell(job)) or BLANK for cell in columns.values()] for job in jobs)]
     causes = [one_line(_cause(job)) for job in jobs]
     if not call.is_terminal and not any(causes):
         return table(rows)
     if not call.is_terminal:
         return table([*row, cause or BLANK] for row, cause in zip(rows, ["Cause", *causes], strict=True))
+    for (depth, _), row in zip(tree, rows[1:], strict=True):
+        if depth:
+            row[0] = "   " * (min(depth, MAX_INDENTS) - 1) + CHILD_MARK + row[0]
     width = max(shutil.get_terminal_size().columns, NARROWEST)
     return "\n".join(fitted(rows, width, empty=BLANK, notes=causes))
 

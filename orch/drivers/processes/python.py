@@ -51,6 +51,7 @@ def _interpreter_paths() -> Iterator[Path]:
     """What the interpreter needs: its prefixes, installed packages, uv, and each link on the way to the binary."""
     yield from map(Path, (sys.base_prefix, sys.prefix))
     yield from (Path(one) for one in sys.path if one.endswith(("site-packages", "dist-packages")))
+    yield LAUNCHER.parent  # orch itself, with which a run starts runs; an editable installation has it elsewhere
     link = Path(sys.executable)
     while link.is_symlink():
         link = Path(os.path.normpath(link.parent / link.readlink()))

@@ -1,4 +1,7 @@
-"""Resolves the client settings of the CLI and the SDK: arguments, then variables, then the current context."""
+"""Resolves the client settings of the CLI and the SDK: arguments, then variables, then the current context.
+
+In a task that has its workload identity in `NOMAD_TOKEN`, as every run does, the Task API takes the context's place.
+"""
 
 from __future__ import annotations
 
@@ -6,6 +9,7 @@ import time
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
+from orch.common.platform import WINDOWS
 from orch.model.errors import Forbidden
 from orch.sdk.client.base import DEFAULT_ADDRESS, TLS, Caller, tls_of
 from orch.sdk.client.contexts import Contexts
@@ -44,6 +48,9 @@ def resolve(given: Settings, environment: Mapping[str, str]) -> Settings:
         region=given.region or variable(environment, "REGION"),
         tls=tls,
     )
+    task_api = environment.get("NOMAD_UNIX_ADDR", "")
+    if task_api and not (named.address or environment.get("ORCH_CONTEXT") or WINDOWS):
+        return replace(named, address=task_api)  # a task without isolation may see its host user's contexts
     contexts = Contexts(environment)
     name = contexts.current()
     if not name:

@@ -6,11 +6,13 @@ import logging
 import secrets
 import time
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any, Final
 
+from orch.common.platform.private_files import write_private
 from orch.model import responses
 from orch.model.error_codes import ErrorCode
-from orch.model.errors import OrchError, Unavailable
+from orch.model.errors import Forbidden, OrchError, Unavailable
 from orch.model.serving.endpoints import token_digest
 from orch.sdk.client import api
 from orch.sdk.cluster import Cluster, current
@@ -77,13 +79,41 @@ class EndpointHandle:
         return [dict(token) for token in request.send(self.job.client)]
 
     def create_token(self, name: str) -> str:
-        """A bearer token that can only call this endpoint. The servers keep no copy. `name` is for `revoke_token`."""
+        """A bearer token that can only call this endpoint. The servers keep no copy. `name` is for `revoke_token`.
+
+        A run gets its own token instead, which calls all endpoints of its namespace and expires when the run ends.
+        """
         secret = f"orch_{secrets.token_urlsafe(32)}"
         body = {"Digest": token_digest(secret)}
         request = api.put_endpoint_token(self.job.id, name, body, namespace=self.job.namespace or None)
-        for server in patiently(lambda: request.send(self.job.client))["Unconfirmed"] or ():
+        try:
+            response = patiently(lambda: request.send(self.job.client))
+        except Forbidden:
+            if not self.job.client.socket_path:
+                raise
+            return self._run_token()
+        for server in response["Unconfirmed"] or ():
             log.warning("the ingress of server %d may reject the token until that server responds again", server)
         return secret
+
+    def _run_token(self) -> str:
+        reply = patiently(lambda: self.job.client.get("/v1/runs/endpoint-token", namespace=self.job.namespace or None))
+        return str(reply.data["Token"])
+
+    @property
+    def ca_file(self) -> str | None:
+        """The path of the CA certificate that verifies `url`; None if the system's certificates apply."""
+        client = self.job.client
+        if not self._status()["HasClusterCertificate"]:
+            return None
+        if client.tls.ca or not client.socket_path:
+            return client.tls.ca or None
+        reply = patiently(lambda: client.get("/v1/runs/ingress-ca", namespace=self.job.namespace or None))
+        if not reply.data["CA"]:
+            return None
+        path = Path(client.socket_path).with_name("ingress-ca.pem")  # in the task's secrets
+        write_private(path, reply.data["CA"])
+        return str(path)
 
     def revoke_token(self, name: str) -> None:
         """Delete a token, and end its open requests."""

@@ -28,7 +28,7 @@ function Stop({ job, health }) {
   const dialog = () => ({
     title: `Stop ${job.ID}?`,
     subject: subjectOf(job),
-    effect: `This stops ${footprint(health)}.${isParent(job) ? " No more child jobs are launched; running child jobs continue." : ""}`,
+    effect: `This stops ${footprint(health)}.${isParent(job) ? " No more child jobs are launched; running child jobs continue." : ""}${health.Children > 0 ? " The jobs that this run has started stop too." : ""}`,
     async run() {
       await remove(pathOf(job), checked(job));
       return `Stopped ${job.ID}.`;

@@ -71,6 +71,7 @@ function Cause({ health, record }) {
 
 function Summary({ job, health, record, isCollected }) {
   const run = useRun(job, health);
+  const parent = job.ParentID || health.ParentRun;
   const hasCalls = callsOf(job) > 0 && !job.Orch?.Gang && isCollected !== undefined;
   const isDeploying = health.Deployment && !["successful", "cancelled"].includes(health.Deployment.Status) && !job.Stop;
   const isScalable =
@@ -85,6 +86,7 @@ function Summary({ job, health, record, isCollected }) {
     ${(record.Cause || !(isDeploying && isAboutDeployment(health))) && html`<${Cause} health=${health} record=${record} />`}
     ${hasCalls && html`<${Calls} key="${job.Version} ${isCollected}" job=${job} health=${health} isCollected=${isCollected} failures=${run.data?.Calls} />`}
     ${job.Orch?.Endpoint ? html`<${Endpoint} job=${job} release=${record.Release} />` : health.IsRun && html`<${RunDetails} job=${job} run=${run} />`}
+    ${health.Children > 0 && html`<h2>Child jobs</h2><${JobList} namespace=${job.Namespace} parent=${job.ID} empty="This run has started no job." />`}
     ${(health.IsRun || job.Orch?.Endpoint) && html`<h2>Job</h2>`}
     <${Facts} facts=${{
       Type: job.Type,
@@ -98,7 +100,7 @@ function Summary({ job, health, record, isCollected }) {
       Datacenters: job.Datacenters?.join(", "),
       Schedule: job.Periodic && (job.Periodic.Spec || job.Periodic.Specs.join(", ")),
       "Next launch": ago(health.NextLaunch),
-      Parent: job.ParentID && jobLink(job.ParentID, job.Namespace),
+      Parent: parent && jobLink(parent, job.Namespace),
       Submitted: ago(health.SubmitTime),
       Allocations: !isParent(job) && html`<${Counts} counts=${health.Allocations} />`,
     }} />

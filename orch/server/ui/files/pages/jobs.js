@@ -46,8 +46,14 @@ const status = (
 ) => html`${chip(job.Status)} ${job.IsCollected && html`<span class="muted nowrap">in history</span>`}
   ${job.Cause && html`<span class="cause">${shownCause(job.Cause, job)}</span>`}`;
 
+const family = ({ ParentRun, Children, Namespace }) =>
+  (ParentRun || Children > 0) &&
+  html`<span class="run-label">
+    ${ParentRun && html`<span>started by ${jobLink(ParentRun, Namespace)}</span>`}${Children > 0 && html`<span>${count(Children, "child job")}</span>`}
+  </span>`;
+
 const COLUMNS = {
-  Job: (job) => html`${jobLink(job.ID, job.Namespace)}${job.IsRun && runLabel(job)}`,
+  Job: (job) => html`${jobLink(job.ID, job.Namespace)}${job.IsRun && runLabel(job)}${family(job)}`,
   Status: status,
   Namespace: (job) => job.Namespace,
   Owner: (job) => job.Owner,

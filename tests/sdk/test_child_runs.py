@@ -1,0 +1,127 @@
+"""The SDK and the CLI inside real runs, which a member has submitted to a cluster with ACLs."""
+
+import pytest
+
+import orch
+from orch.cli.teams.plan import NODE_RULE, RULES
+from orch.model.errors import BadRequest
+from orch.model.runs.listing import ListedJob, as_tree
+from orch.sdk.client.settings import Settings, resolve
+from orch.task.calls.standin import IN_CALL
+from tests.support.marks import needs_isolation
+from tests.support.projects import wheel, write
+
+SMALL = {"cpu": 100, "memory": 400}
+DRIVER = """
+    import os, pathlib, subprocess, sys
+    import orch
+
+    @orch.function(cpu=100, memory=200, secrets={"FACTOR": "7007"})
+    def scaled(number):
+        return number * int(os.environ["FACTOR"])
+
+    def cli(*words):
+        done = subprocess.run(["orch", *words], capture_output=True, text=True)
+        print(done.stderr, file=sys.stderr)
+        return done.returncode, done.stdout
+
+    assert scaled.submit(1).result(60) == 7007
+    assert scaled.map([2, 3], max_parallel=1).results(60) == [14014, 21021]
+    assert scaled.options(keep_warm=1).submit(4).result(60) == 28028
+    with orch.Executor(max_workers=2, cpu=100, memory=200) as executor:
+        assert list(executor.map(abs, [-1, -2, -3])) == [1, 2, 3]
+    small = ["-cpus", "0.05", "-memory", "200MiB"]
+    assert cli("run", *small, "-output", "out", "sh", "-c", "echo hello; mkdir out; echo 1 > out/a") == (0, "hello\\n")
+    assert pathlib.Path("out/a").read_text() == "1\\n"
+    assert cli("run", *small, "-detach", "-name", "sleeper", "sleep", "300")[0] == 0
+    for command in ("status", "cancel", "logs"):
+        assert cli(command, "sleeper")[0] == 0, command
+    assert len(cli("ls")[1].splitlines()) == 7
+    assert cli("logs", sys.argv[1])[0] != 0
+    print("done")
+"""
+STARTS_ONE = (
+    "import orch; print(orch.run_command('echo', 'child', cpu=100, memory=200).wait('complete', 60) and 'done')"
+)
+
+
+@pytest.fixture(scope="module")
+def member(running):
+    operator = running.cluster.client
+    operator.put("/v1/namespace/lab", {"Name": "lab"})
+    operator.put("/v1/acl/policy/team-lab", {"Name": "team-lab", "Rules": RULES % "lab" + NODE_RULE})
+    token = operator.put("/v1/acl/token", {"Type": "client", "Name": "lab/ann", "Policies": ["team-lab"]}).data
+    return orch.Cluster(orch.Client(running.address, token["SecretID"], "lab"))
+
+
+def children_of(member, parent):
+    return [job for job in member.client.jobs() if parent.id in job.get("ParentRuns", ())]
+
+
+def finish(job):
+    try:
+        job.wait("complete", 150)
+    except orch.OrchError as error:
+        pytest.fail("\n".join([str(error), *job.logs(stderr=True)]))
+
+
+@pytest.mark.slow
+@needs_isolation
+def test_a_script_uses_the_sdk_and_the_cli(member, tmp_path, cache):
+    write(tmp_path, {"driver.py": DRIVER})
+    other = orch.run_command("true", cluster=member, working_dir=tmp_path, **SMALL)
+    driver = orch.run_script(tmp_path / "driver.py", other.id, cluster=member, working_dir=tmp_path, **SMALL)
+    finish(driver)
+    assert list(driver.logs()) == ["done"]
+    assert [job["Owner"] for job in children_of(member, driver)] == ["lab/ann"] * 6
+
+
+@pytest.mark.slow
+@needs_isolation
+@pytest.mark.parametrize(
+    "settings",
+    [{"nodes": 1}, {"array": "0-0"}, {"pip": ["./tiny-1.0-py3-none-any.whl"]}],
+    ids=["gang", "item", "packages"],
+)
+def test_every_kind_of_run_starts_a_run(member, tmp_path, cache, settings):
+    (tmp_path / "main.py").write_text(STARTS_ONE)
+    wheel(tmp_path, "VALUE = 1")
+    parent = orch.run_script(tmp_path / "main.py", cluster=member, working_dir=tmp_path, **SMALL, **settings)
+    finish(parent)
+    assert [job["Outcome"] for job in children_of(member, parent)] == ["complete"]
+
+
+@pytest.mark.slow
+@needs_isolation
+def test_a_call_makes_calls(member, cache):
+    inner = orch.function(abs, **SMALL)
+
+    def outer(number):
+        return inner.options(**SMALL).submit(number).result(60)
+
+    assert orch.function(outer, cluster=member, **SMALL).submit(-3).result(120) == 3
+
+
+def test_a_module_that_a_call_imports_starts_no_run(space, monkeypatch):
+    monkeypatch.setenv(IN_CALL, "1")
+    function = orch.function(abs, cluster=space.cluster)
+    with pytest.raises(BadRequest, match=r"search\.py:1 starts a run while a call imports"):
+        exec(compile("function.submit(1)", "search.py", "exec"), {"__name__": "search", "function": function})
+    assert function.submit(1).namespace == space.name
+
+
+def test_a_task_uses_its_socket_unless_it_names_a_cluster():
+    task = {"NOMAD_UNIX_ADDR": "unix:///secrets/api.sock", "NOMAD_TOKEN": "identity", "NOMAD_NAMESPACE": "lab"}
+    found = resolve(Settings(), task)
+    assert (found.address, found.token, found.namespace) == ("unix:///secrets/api.sock", "identity", "lab")
+    assert resolve(Settings(), {**task, "ORCH_ADDR": "http://127.0.0.1:1"}).address == "http://127.0.0.1:1"
+
+
+def test_a_list_has_each_job_under_the_nearest_listed_run_above_it():
+    def job(job_id, index, *parents):
+        return ListedJob(id=job_id, namespace="lab", state="running", index=index, parent_runs=parents)
+
+    jobs = [job("leaf", 5, "root", "gone"), job("other", 4), job("deep", 6, "root", "child"), job("child", 3, "root")]
+    jobs += [job("root", 2), job("of-a-namesake", 1, "root")]
+    tree = [(depth, listed.id) for depth, listed in as_tree(jobs)]
+    assert tree == [(0, "other"), (0, "root"), (1, "leaf"), (1, "child"), (2, "deep"), (0, "of-a-namesake")]
