@@ -27,7 +27,7 @@ def test_another_process_reads_results_after_all_of_ray_was_killed(tmp_path):
             import time
 
             print("waiting")
-            while not Path(os.environ["NOMAD_TASK_DIR"], "go").exists():
+            while not Path(os.environ["NOMAD_TASK_DIR"], ".orch/go").exists():
                 time.sleep(0.1)
             print("returning")
             return "running"
@@ -39,7 +39,7 @@ def test_another_process_reads_results_after_all_of_ray_was_killed(tmp_path):
         directory = tmp_path / "data/node-a/alloc" / running.allocations()[0]["ID"]
 
         cluster.ray.kill()
-        (directory / "main/local/go").touch()
+        (directory / "main/local/.orch/go").touch()
         log = directory / "alloc/logs/main.stdout.0"
         wait_until(lambda: "returning" in log.read_text(), "the call to return without Ray", timeout=120)
         cluster.ray.start("a")

@@ -175,7 +175,7 @@ def test_a_download_continues_within_a_file_and_stages_nothing_twice(running, ar
 
 
 def test_workers_without_capacity_are_neither_awaited_nor_started_afterwards(running, array, monkeypatch, caplog):
-    run = array("until test -e ../go; do sleep 0.05; done", array="0-99", max_parallel=64, cpu=9000)
+    run = array("until test -e ../.orch/go; do sleep 0.05; done", array="0-99", max_parallel=64, cpu=9000)
     wait_until(lambda: run.progress().running == 2, "two workers", timeout=TIMEOUT)
     monkeypatch.setattr("orch.sdk.jobs.handle.QUIET_SECONDS", 0)
     with pytest.raises(orch.OrchError, match="62 unplaced"):
@@ -186,7 +186,7 @@ def test_workers_without_capacity_are_neither_awaited_nor_started_afterwards(run
     decide = CallQueue.decide
     monkeypatch.setattr(CallQueue, "decide", lambda *args: exchanges.append(args) or decide(*args))
     for alloc in run.allocations():
-        (next(running.directory.glob(f"*/alloc/{alloc['ID']}/main/local")) / "go").touch()
+        (next(running.directory.glob(f"*/alloc/{alloc['ID']}/main/local/.orch")) / "go").touch()
     assert [item.index for item in run.results(TIMEOUT)] == list(range(100))
     assert max(workers for _, request, workers, _ in exchanges if request.outcomes) == 2  # no share for the other 62
     run.wait("complete", TIMEOUT)
@@ -196,7 +196,9 @@ def test_workers_without_capacity_are_neither_awaited_nor_started_afterwards(run
 def test_a_preempted_worker_is_replaced_after_the_others_have_finished(running, array):
     client = running.cluster.client
     client.put("/v1/operator/scheduler/configuration", {"PreemptionConfig": {"BatchSchedulerEnabled": True}})
-    run = array("test $ORCH_ARRAY_INDEX = 0 || until test -e ../go; do sleep 0.05; done", array="0-1", priority=10)
+    run = array(
+        "test $ORCH_ARRAY_INDEX = 0 || until test -e ../.orch/go; do sleep 0.05; done", array="0-1", priority=10
+    )
 
     def statuses():
         return sorted(alloc["ClientStatus"] for alloc in run.allocations())
@@ -205,7 +207,7 @@ def test_a_preempted_worker_is_replaced_after_the_others_have_finished(running, 
     whole_node = orch.Task("main", orch.raw_exec("/bin/true"), cpu=20000, memory=16)
     running.cluster.submit(orch.Job("urgent", whole_node, type="batch", priority=90)).wait("complete", TIMEOUT)
     wait_until(lambda: statuses() == ["complete", "complete", "running"], "the replacement", timeout=TIMEOUT)
-    for local in running.directory.glob(f"*/alloc/{run.allocations()[0]['ID']}/main/local"):
+    for local in running.directory.glob(f"*/alloc/{run.allocations()[0]['ID']}/main/local/.orch"):
         (local / "go").touch()
     assert [item.index for item in run.results(TIMEOUT)] == [0, 1]
 
@@ -233,7 +235,7 @@ def test_each_item_has_one_outcome_after_a_killed_worker_and_a_lost_leader(tmp_p
     script = """
         echo $ORCH_ARRAY_INDEX | tee -a out.txt
         test $((ORCH_ARRAY_INDEX % 100)) = 50 || exit 0
-        while ! test -e ../go$ORCH_ARRAY_INDEX; do touch waits$ORCH_ARRAY_INDEX; sleep 0.05; done
+        while ! test -e ../.orch/go$ORCH_ARRAY_INDEX; do touch waits$ORCH_ARRAY_INDEX; sleep 0.05; done
     """
     try:
         run = start(running, project, script, array="0-199", outputs=["out.txt"], max_parallel=1)
@@ -245,10 +247,10 @@ def test_each_item_has_one_outcome_after_a_killed_worker_and_a_lost_leader(tmp_p
         code = reached(50)
         os.kill(worker_in(code), signal.SIGKILL)
         wait_until(lambda: run.allocations()[0]["TaskStates"]["main"]["Restarts"], "the restart", timeout=TIMEOUT)
-        (code / "../go50").touch()
+        (code / "../.orch/go50").touch()
         reached(150)
         running.do(running.local.end_server(running.local.server.id))
-        (code / "../go150").touch()
+        (code / "../.orch/go150").touch()
         finished = [(item.index, item.log()) for _, item in run.as_completed(TIMEOUT)]
         assert sorted(finished) == [(index, f"{index}\n") for index in range(200)]
         run.wait("complete", TIMEOUT).download(tmp_path / "got")

@@ -31,7 +31,7 @@ def gated(remote):
 
     @remote
     def call(number):
-        while number < 0 and not Path(os.environ["NOMAD_TASK_DIR"], "go").exists():
+        while number < 0 and not Path(os.environ["NOMAD_TASK_DIR"], ".orch/go").exists():
             time.sleep(0.02)
         return number, os.environ["NOMAD_ALLOC_ID"]
 
@@ -40,7 +40,7 @@ def gated(remote):
 
 def release(running, run):
     for alloc in run.allocations():
-        for directory in running.directory.glob(f"*/alloc/{alloc['ID']}/main/local"):
+        for directory in running.directory.glob(f"*/alloc/{alloc['ID']}/main/local/.orch"):
             (directory / "go").touch()
 
 

@@ -22,7 +22,7 @@ SCRIPT = """
     echo "log $i"; echo $i > out.txt
     test $((i % 100)) != 1 || seq 2000 >&2
     for gate in 500 1500 2900; do
-        test $i -lt $gate || until test -e ../open$gate; do touch ../waits$gate; sleep 0.05; done
+        test $i -lt $gate || until test -e ../.orch/open$gate; do touch ../.orch/waits$gate; sleep 0.05; done
     done
     exit $((i % 1000 == 7))
 """
@@ -40,7 +40,7 @@ def test_each_item_has_one_outcome_after_a_killed_worker_and_a_killed_leader(tmp
             """Lets the workers go on once all wait at the gate. Returns their `local` directories."""
 
             def waiting() -> list[Path]:
-                marks = list(group.data.glob(f"*/alloc/*/main/local/waits{gate}"))
+                marks = list(group.data.glob(f"*/alloc/*/main/local/.orch/waits{gate}"))
                 return [mark.parent for mark in marks] if len(marks) == 3 else []
 
             directories = wait_until(waiting, f"three workers at item {gate}", timeout=TIMEOUT)
