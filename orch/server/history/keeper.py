@@ -217,9 +217,9 @@ class HistoryKeeper:
             changed |= self._postponed
             self._postponed = set()
             changed |= {(job.namespace, job.id) for job in backend.state().jobs() if job.status == RUNNING}
-        await self._start_fetches(changed, with_running=is_due)
-        self._start_running_fetches()
         ordered = service_order(sorted(changed), lambda key: key[0])
+        await self._start_fetches(ordered, with_running=is_due)
+        self._start_running_fetches()
         for start in range(0, len(ordered), MAX_RECORDS):
             keys = _paced(ordered[start : start + MAX_RECORDS])
             await self._add([row async for key in keys if (row := await self._try_record(key))])
