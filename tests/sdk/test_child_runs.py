@@ -9,7 +9,7 @@ from orch.model.runs.listing import ListedJob, as_tree
 from orch.sdk.client.settings import Settings, resolve
 from orch.task.calls.standin import IN_CALL
 from tests.support.marks import needs_isolation
-from tests.support.projects import wheel, write
+from tests.support.projects import cli, wheel, write
 
 SMALL = {"cpu": 100, "memory": 400}
 DRIVER = """
@@ -100,6 +100,29 @@ def test_a_call_makes_calls(member, cache):
         return inner.options(**SMALL).submit(number).result(60)
 
     assert orch.function(outer, cluster=member, **SMALL).submit(-3).result(120) == 3
+
+
+@pytest.mark.slow
+@needs_isolation
+def test_a_run_that_was_started_in_a_shell_outlasts_the_shell(running, member, tmp_path, cache):
+    small = ("-cpus", "0.05", "-memory", "300MiB")
+    typed = f"orch run -detach -name trainer {' '.join(small)} sleep 300\nexit\n"
+    env = {"NOMAD_TOKEN": member.client.token, "ORCH_NAMESPACE": "lab"}
+    done = cli(running, tmp_path, "shell", *small, env=env, stdin=typed)
+    assert done.returncode == 0, done.stderr
+    (child,) = member.client.jobs(prefix="trainer")
+    assert (len(child["ParentRuns"]), child["Stop"]) == (1, False)
+    assert cli(running, tmp_path, "cancel", child["ParentRuns"][0], env=env).returncode == 0
+    assert member.job(child["ID"]).describe()["Stop"]
+
+
+@pytest.mark.slow
+@needs_isolation
+def test_a_child_has_its_parent_without_acls_too(node_space, tmp_path):
+    (tmp_path / "main.py").write_text(STARTS_ONE)
+    parent = orch.run_script(tmp_path / "main.py", cluster=node_space.cluster, working_dir=tmp_path, **SMALL)
+    finish(parent)
+    assert len(children_of(node_space.cluster, parent)) == 1
 
 
 def test_a_module_that_a_call_imports_starts_no_run(space, monkeypatch):
