@@ -87,6 +87,7 @@ def _document(source: Any, variables: Mapping[str, object]) -> dict[str, Any]:
     from orch.model.jobs.job import Job
     from orch.model.spec.load import valid_job, written_job
     from orch.model.spec.python import builders
+    from orch.model.spec.unknown_keys import unknown_keys
 
     if isinstance(source, builders.Job):
         return _with_own_namespace(source.checked().to_json(), source.to_json()["Job"])
@@ -96,6 +97,8 @@ def _document(source: Any, variables: Mapping[str, object]) -> dict[str, Any]:
         document = dict(source.get("Job", source))
         if not document.get("ID"):
             raise BadRequest("the job has no ID: give it one, such as {'ID': 'web', 'TaskGroups': [...]}")
+        if unknown := unknown_keys(source):
+            raise JobFileError(unknown)
         return _with_own_namespace(document, document)
     if not isinstance(source, str | Path):
         raise TypeError(f"a job is a path to a job file, a dict or an orch.Job(...), not {source!r:.60}")

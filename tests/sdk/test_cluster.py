@@ -117,3 +117,8 @@ def test_a_job_without_a_namespace_gets_the_connections(address: str, tmp_path: 
 def test_a_python_script_is_not_mistaken_for_a_job_file() -> None:
     with pytest.raises(orch.OrchError, match=r"orch run train\.py"):
         orch.submit("train.py")
+
+
+def test_a_dict_with_an_unknown_key_is_rejected() -> None:
+    with pytest.raises(orch.JobFileError, match=r"TaskGroups\[0\]\.Cuont"):
+        orch.Cluster(orch.Client("http://127.0.0.1:9")).submit({"ID": "a", "TaskGroups": [{"Cuont": 3}]})
