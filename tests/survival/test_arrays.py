@@ -51,7 +51,7 @@ def test_each_item_has_one_outcome_after_a_killed_worker_and_a_killed_leader(tmp
         def await_outcomes(count: int) -> None:
             wait_until(lambda: run.progress().succeeded > count, f"{count} outcomes", timeout=TIMEOUT)
 
-        victim = worker_in(pass_gate(500)[0] / "code")
+        victim = worker_in(pass_gate(500)[0].parent / "code")
         await_outcomes(520)
         os.kill(victim, signal.SIGKILL)
 
