@@ -10,7 +10,7 @@ from tests.guarantees.states import KINDS, violation_of
 
 MUTANTS = (
     Mutant("a stop changes a job's end", condition, "shown_outcome", instead(outcome.job_outcome)),
-    Mutant("workers decide an array's outcome", outcome, "have_all_items_succeeded", always(False)),
+    Mutant("workers decide an array's outcome", outcome, "have_all_items_ended", always(False)),
     Mutant("an outcome ignores failed allocations", outcome, "_failed", always([])),
     Mutant("a job without allocations runs", condition, "_state_in_queue", always(State.RUNNING)),
     Mutant("a failure has no cause", condition, "cause_of_outcome", always("")),

@@ -12,6 +12,7 @@ from importlib.resources import files
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from orch.model.errors import OrchError
+from orch.model.jobs.state import State
 
 if TYPE_CHECKING:
     from orch.sdk.client.calls import Calls
@@ -93,24 +94,21 @@ def _job(node: Mapping[str, Any], driver: str, image: str) -> dict[str, Any]:
 def _outcome(client: Calls, job_id: str) -> tuple[bool | None, str]:
     started = time.monotonic()
     while (waited := time.monotonic() - started) < TIMEOUT:
-        allocs = [one for one in client.get(f"/v1/job/{job_id}/allocations").data if one["DesiredStatus"] == "run"]
-        if not allocs and waited > PLACEMENT_TIMEOUT:
+        state = client.get(f"/v1/state/job/{job_id}").data
+        if state["State"] == State.SUCCEEDED:
+            return True, ""
+        if state["State"] == State.FAILED:
+            return False, _failure(client, state)
+        if not state["Slots"] and waited > PLACEMENT_TIMEOUT:
             return None, "the node has no free GPU, CPU or memory"
-        for alloc in allocs:
-            if alloc["ClientStatus"] == "complete":
-                return True, ""
-            if alloc["ClientStatus"] in ("failed", "lost"):
-                return False, _failure(client, alloc)
         time.sleep(POLL)
     return False, f"the check did not finish within {TIMEOUT:g} s"
 
 
-def _failure(client: Calls, alloc: Mapping[str, Any]) -> str:
-    """The program's last line of output, else the event that explains why it did not run."""
+def _failure(client: Calls, state: Mapping[str, Any]) -> str:
+    """The program's last line of output, else the job's cause."""
     with suppress(OrchError):
-        path = f"/v1/client/fs/logs/{alloc['ID']}"
-        if output := b"".join(client.read(path, task="check", type="stderr", plain=True)).strip():
+        path = f"/v1/client/fs/logs/{state['Fault']['AllocID']}" if state["Fault"] else ""
+        if path and (output := b"".join(client.read(path, task="check", type="stderr", plain=True)).strip()):
             return output.decode(errors="replace").splitlines()[-1]
-    events = ((alloc["TaskStates"] or {}).get("check") or {}).get("Events") or ()
-    causes = [event for event in events if event["Type"].endswith(("Failure", "Validation", "Terminated"))]
-    return str(causes[-1]["DisplayMessage"] if causes else alloc["ClientDescription"])
+    return str(state["Cause"])

@@ -141,6 +141,8 @@ class Goals:
             return job.status_description
         if has_items(job) and self._condition.state is State.STOPPED:
             return "it was scaled to 0 workers"
+        if has_items(job) and outcome is not None and not outcome.failures:  # the items have decided
+            return outcome.message
         if job.is_gang and outcome is None and job.status != DEAD:
             return ""
         if why := self._failed_gang() or self._ended_deployment() or self._lost_slot():

@@ -127,8 +127,8 @@ class DesiredTransition(Record, gc=False):
 
     `reason` is the `termination.Reason` to record when the allocation is stopped for `migrate`, and `cause` is its
     message. `dismissed` marks a worker that the leader has told to exit while other workers still had calls.
-    `completes_job` marks the worker at whose exchange all items of the job had succeeded, and `job_failure` says
-    why that job has failed nevertheless.
+    `completes_job` marks the worker at whose exchange all items of the job had ended, and `job_failure` says
+    why that job has failed.
     """
 
     migrate: bool | None = None

@@ -61,6 +61,7 @@ from orch.model.runs.calls import (
 )
 from orch.model.runs.kinds import call_count, has_items, is_array, kind_of, round_of
 from orch.model.scheduling.evaluation import ALLOC_STOP
+from orch.model.util.sizes import plural
 from orch.model.values import SECOND
 from orch.server.consensus.replica import Replica
 from orch.server.rpc.router import Router
@@ -234,6 +235,8 @@ class CallLogs:
             log.counting = self._store.spawn(count.follow(worker))
         if log.queue.succeeded == log.queue.total and not item_publishing.lacks_candidates(self._store, job):
             await count.record_end(job, worker, lambda: self._check_outputs(log, job))
+        elif log.queue.failed and not log.queue.open_calls:
+            await count.record_end(job, worker, lambda: _describe_failed(log.queue, job))
 
     async def _size_pool(self, log: _Log, kept: IdleWorkers, job: Job, worker_id: str = "") -> None:
         """Have the workers of a larger pool follow its calls, and record the end of a closed pool's calls."""
@@ -724,3 +727,11 @@ class CallLogs:
         outcomes = tuple(outcome for outcome in entry.outcomes if outcome.call == call)
         output = outcomes[0].output or (entry.output if entry.outcomes[0].call == call else None)
         return OutcomePage(is_logged=True, outcomes=outcomes, output=output or kept.live_output(call))
+
+
+async def _describe_failed(queue: CallQueue, job: Job) -> str:
+    """The cause of a map or an array for those who may not see its exceptions."""
+    verb = "has" if queue.failed == 1 else "have"
+    return (
+        f"{queue.failed:,} of {queue.total:,} {plural(queue.total, 'item' if is_array(job) else 'call')} {verb} failed"
+    )

@@ -1,4 +1,4 @@
-"""Stores what a call log means for its job: how many workers to place, and that all items have succeeded."""
+"""Stores what a call log means for its job: how many workers to place, and that all items have ended."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from orch.core.operations.context import Context
 from orch.core.operations.replies import evaluation_of
 from orch.core.state.snapshot import Snapshot
-from orch.core.state.workloads.workers import current_workers, have_all_items_succeeded, worker_limit
+from orch.core.state.workloads.workers import current_workers, have_all_items_ended, worker_limit
 from orch.core.watchers.calls import CallQueue, standing
 from orch.core.watchers.pool_size import resize
 from orch.core.watchers.worker_ramp import Load, WorkerRamp
@@ -137,14 +137,14 @@ class WorkerCount:
         return self._queue.succeeded + self._queue.failed
 
     async def record_end(self, job: Job, worker: Allocation, find_failure: Callable[[], Awaitable[str]]) -> None:
-        """Store that all items have succeeded. Then the job's outcome no longer depends on how its workers end.
+        """Store that all items have ended. Then the job's outcome no longer depends on how its workers end.
 
-        `find_failure` says why the job fails nevertheless, or gives an empty text.
+        `find_failure` says why the job fails, or gives an empty text.
         """
         state = self._replica.store.snapshot()
         if state.level < LEVEL or worker.desired_transition.completes_job:
             return
-        if have_all_items_succeeded(current_workers(state, job)):
+        if have_all_items_ended(current_workers(state, job)):
             return
         marks = {worker.id: DesiredTransition(completes_job=True, job_failure=await find_failure() or None)}
         state = self._replica.store.snapshot()

@@ -116,12 +116,13 @@ def test_a_worker_that_gets_a_call_or_finishes_last_is_not_marked_as_dismissed(w
 
 
 @pytest.mark.parametrize("is_error", [False, True])
-def test_the_success_of_all_items_is_recorded_once(world, is_error):
+def test_the_end_of_all_items_is_recorded_once(world, is_error):
     array = Array(world, 2)
     array.exchange("a", 0, want=0, is_error=is_error)
     array.exchange("b", 1, want=0)
     array.exchange("a")
-    assert [bool(array.transition(worker).completes_job) for worker in "ab"] == [False, not is_error]
+    assert [bool(array.transition(worker).completes_job) for worker in "ab"] == [False, True]
+    assert array.transition("b").job_failure == ("1 of 2 items has failed" if is_error else None)
 
 
 @cases(

@@ -7,7 +7,7 @@ from operator import attrgetter
 from typing import Final
 
 from orch.core.state.snapshot import Snapshot
-from orch.core.state.workloads.workers import failure_after_items, have_all_items_succeeded
+from orch.core.state.workloads.workers import failure_after_items, have_all_items_ended
 from orch.model.allocs.alloc import Allocation
 from orch.model.allocs.causes import describe_end
 from orch.model.allocs.gang import latest_attempt
@@ -61,7 +61,7 @@ def job_outcome(view: Snapshot, job: Job) -> Outcome:
         return Outcome(status=FAILED, reason=Reason.DEPENDENCY, message=hold.failure, exit_code=1)
     if job.status == DEAD and has_items(job) and view.rule(was_scaled_to_zero)(view, job):
         return Outcome(status=STOPPED, reason=Reason.STOPPED, message="the job was scaled to 0 workers", exit_code=1)
-    if job.status == DEAD and has_items(job) and have_all_items_succeeded(workers := _allocs_of_run(view, job)):
+    if job.status == DEAD and has_items(job) and have_all_items_ended(workers := _allocs_of_run(view, job)):
         return _outcome_after_items(job, failure_after_items(workers))
     slots = standing_allocs(view, job)
     missing = _missing(view, job, len(slots)) and not (slots and view.rule(may_leave_slots_empty)(job))
@@ -89,7 +89,7 @@ def job_outcome(view: Snapshot, job: Job) -> Outcome:
 
 
 def _outcome_after_items(job: Job, failure: str) -> Outcome:
-    """A missing output has the reason and the exit code that it has in a single run."""
+    """A failed item or a missing output gives the reason and the exit code of a program that has failed."""
     if not failure:
         return Outcome(status=COMPLETE, reason=Reason.SUCCESS, message="all items have succeeded")
     return _STOPPED if job.stop else Outcome(status=FAILED, reason=Reason.EXIT_CODE, message=failure, exit_code=1)

@@ -32,7 +32,7 @@ def worker_limit(view: Snapshot, job: Job) -> WorkerLimit | None:
     if not has_items(job):
         return None
     workers = current_workers(view, job)
-    if have_all_items_succeeded(workers):
+    if have_all_items_ended(workers):
         return WorkerLimit(is_finished=True)
     last_exit = max((worker.modify_index for worker in workers if _ends_growth(worker)), default=0)
     evaluations = view.evals_by_job(job.namespace, job.id)
@@ -59,11 +59,11 @@ def _ends_growth(worker: Allocation) -> bool:
     return rule == FAIL or (not rule and reason_of(worker) in (Reason.SUCCESS, Reason.EXIT_CODE))
 
 
-def have_all_items_succeeded(workers: Iterable[Allocation]) -> bool:
+def have_all_items_ended(workers: Iterable[Allocation]) -> bool:
     """Whether the leader has recorded that on one of these workers. The state cannot read the call log."""
     return any(worker.desired_transition.completes_job for worker in workers)
 
 
 def failure_after_items(workers: Iterable[Allocation]) -> str:
-    """Why the leader has failed a job whose items have all succeeded; empty if it has not."""
+    """Why a job whose items have all ended has failed; empty if it has succeeded."""
     return next(filter(None, (worker.desired_transition.job_failure for worker in workers)), "")
