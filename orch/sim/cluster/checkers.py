@@ -28,6 +28,7 @@ from orch.sim.checkers import Violation
 from orch.sim.child_runs import check_families
 from orch.sim.gangs import check_batch
 from orch.sim.guarantees import Guarantees
+from orch.sim.job_states import JobStates
 from orch.sim.order import OrderChecker
 from orch.sim.quotas import check_quotas
 from orch.sim.starvation import has_reservation
@@ -57,6 +58,7 @@ class ClusterCheckers:
         self._events: dict[int, tuple[Event, ...]] = {}
         self._order = OrderChecker()
         self._guarantees = Guarantees(is_concurrent=True)
+        self._job_states = JobStates()
 
     def on_applied(self, server: int, index: int, events: tuple[Event, ...], state: Snapshot, *, now: int) -> None:
         """Check a command that a server has just applied."""
@@ -84,6 +86,7 @@ class ClusterCheckers:
         check_quotas(events, state, self._running)
         self._order.check(events, state)
         self._guarantees.check(events, state)
+        self._job_states.check(events, state, now=now)
         _check_pace(events, state)
         _check_moves(events, state, now)
         for event in events:
