@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from orch.common.protocols import to_server
 from orch.common.protocols.messages import LeaderOperation
+from orch.core.operations.sizes import check_size
 from orch.core.operations.variables import ApplyVariable, check, check_write, new_lock
 from orch.core.state.apply.security import KEEPS_ITEMS
 from orch.core.state.snapshot import Snapshot
@@ -163,8 +164,10 @@ def _cas(query: Query) -> int | None:
 
 async def _apply(server: Server, query: Query, op: str, variable: StoredVariable) -> Any:
     """Write, and respond with the variable as this write left it, or with a conflict and the current variable."""
+    request = ApplyVariable(op, variable)
+    check_size(request)
     try:
-        reply = await server.execute(ApplyVariable(op, variable), request_id=name_of(ApplyVariable.NAME))
+        reply = await server.execute(request, request_id=name_of(ApplyVariable.NAME))
     except Conflict:
         return await _conflict(server, query, op, variable)
     index = {"X-Nomad-Index": str(reply["Index"])}
