@@ -17,7 +17,7 @@ from orch.model.runs.kinds import has_calls, keeps_worker
 from orch.model.runs.summary import Calls, FailureGroup
 from orch.server.api.http.query import Query
 from orch.server.api.runs.item_counts import read_counts
-from orch.server.api.runs.labels import may_see_exceptions as may_see_exceptions
+from orch.server.api.runs.labels import may_see_exceptions
 from orch.server.api.runs.recent import Recent
 from orch.server.api.runs.summary import Run, calls_of, find_job
 from orch.server.server import Server

@@ -28,14 +28,14 @@ from orch.model.runs.listing import JobListing, ListedJob
 from orch.server.api.http.history import last_state
 from orch.server.api.http.lists import in_time_slices
 from orch.server.api.http.query import Query
-from orch.server.api.runs.causes import cause_of, may_see_exceptions
+from orch.server.api.runs.causes import cause_of
 from orch.server.api.runs.family import missing_parents, select_below
 from orch.server.api.runs.item_counts import read_counts
-from orch.server.api.runs.labels import label_of, may_read_command
+from orch.server.api.runs.labels import label_of, may_read_command, may_see_exceptions
 from orch.server.api.runs.selection import Wanted, select
 from orch.server.api.runs.summary import Run
 from orch.server.api.summaries.jobs import job_condition
-from orch.server.api.summaries.workload import gpu_count, run_span
+from orch.server.api.summaries.workload import gpu_count, run_span, submit_time_of
 from orch.server.server import Server
 
 CODE: Final = "local/code"
@@ -100,7 +100,7 @@ def _row(
         owner=job.owner,
         is_run=has_result(job),
         is_finished=job.status == DEAD,
-        submit_time=job.submit_time,
+        submit_time=submit_time_of(state, job),
         duration=max((end or now) - start, 1) if start else 0,
         gpus=gpu_count(job),
         command=label.command,

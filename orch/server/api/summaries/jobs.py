@@ -116,6 +116,7 @@ def job_detail(state: Snapshot, query: Query, job: Job, now: int) -> Steps[dict[
         "Submitters": {
             str(old.version): submitter(state, query, old) for old in state.job_versions(job.namespace, job.id)
         },
+        "Time": now,
         "BusyTime": busy_time(state, job, now),
         "Gang": gang(state, job, now, query.number("attempt") or 0),
         "NextLaunch": next_launch(job.periodic, now)

@@ -73,10 +73,12 @@ async def test_a_map_keeps_its_times_and_its_rate_over_a_stop_and_a_start(page, 
     await page.click("Start")
     await page.confirm("Start")
     await page.wait(f"{TITLE}.includes('running')")
-    rate = re.search(r"Average rate ([\d.]+) per second", await page.evaluate("words(document.body)"))
-    assert rate and float(rate[1]) <= 5
+    rate = re.search(r"Average rate ([\d.]+) per (second|minute)", await page.evaluate("words(document.body)"))
+    assert rate and float(rate[1]) <= {"second": 5, "minute": 300}[rate[2]]
     after = await api.ok("GET", path)
     assert (after["SubmitTime"], after["StartTime"], after["EndTime"]) == (before["SubmitTime"], before["StartTime"], 0)
+    (listed,) = (await api.ok("GET", f"/v1/runs/list?match={handle.id}"))["Jobs"]
+    assert listed["SubmitTime"] == before["SubmitTime"]
     await purge(page, api, handle.id)
 
 

@@ -16,17 +16,19 @@ async function read({ members, namespace, type, signal, show }) {
   const outputs = new Map(
     members.map((one) => [one.ID, { rank: one.Rank, decoder: new TextDecoder(), split: lineSplitter(), partial: "" }]),
   );
-  let [lines, timer] = [[], 0];
+  let [lines, timer, isTail] = [[], 0, false];
   function draw() {
     timer = 0;
     const partials = [...outputs.values()].filter((one) => one.partial).map((one) => parseLine(one.partial, one.rank));
-    show({ lines: [...lines, ...partials], isOpen: true });
+    show({ lines: [...lines, ...partials], isOpen: true, isTail });
   }
   function add(id, bytes, note = "") {
     const output = outputs.get(id);
     const [complete, partial] = output.split(output.decoder.decode(bytes, { stream: true }) + note);
     const kept = complete.slice(output.hasLines ? -MAX_LINES : -share); // no rank's earlier lines push out another's
-    Object.assign(output, { partial, hasLines: true });
+    const size = (output.size ?? 0) + (bytes?.byteLength ?? 0);
+    isTail ||= kept.length < complete.length || size >= tail;
+    Object.assign(output, { partial, size, hasLines: true });
     lines = [...lines, ...kept.map((line) => parseLine(line, output.rank))].slice(-MAX_LINES);
     if (!timer) timer = setTimeout(draw, REDRAW_MS);
   }

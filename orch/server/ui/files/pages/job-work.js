@@ -49,7 +49,9 @@ function Rate({ job, health, finished }) {
   samples.push([now(), finished]);
   while (samples[0][0] < now() - RATE_WINDOW_MS) samples.shift();
   const [span, gained] = [now() - samples[0][0], finished - samples[0][1]];
-  const average = health.BusyTime > 0 && !callingKindOf(job).Round && (1e9 * finished) / health.BusyTime;
+  // The counts are read more often than the job, so the workers' time is brought up to the present.
+  const busyMs = health.BusyTime / 1e6 + (health.Nodes > 0 ? now() - health.Time / 1e6 : 0);
+  const average = health.BusyTime > 0 && !callingKindOf(job).Round && (1000 * finished) / busyMs;
   const recent = !isOver && span >= MIN_RATE_WINDOW_MS && gained > 0 && (1000 * gained) / span;
   const left = callsOf(job) - finished;
   return html`<${Facts} facts=${{
