@@ -30,6 +30,7 @@ def start_upload(plan: Plan, local: str) -> int:
 
 def start(plan: Plan, local: str, *, is_run: bool = False) -> int:
     """Prepare the environment, and start what the plan names."""
+    os.makedirs(f"{local}/{OWN}", exist_ok=True)  # a job file's task has no upload to bring it
     environment.make_home(local, is_private=bool(plan.get("ray")))
     for path in plan.get("writable", ()):
         if not os.access(path, os.W_OK):

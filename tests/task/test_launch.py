@@ -181,6 +181,13 @@ def test_an_environment_that_cannot_be_made_ends_the_run_with_the_reason(local, 
         command_of({"script": ["a.py"]}, launch.start_upload)
 
 
+def test_a_task_without_an_upload_gets_the_directory_for_orchs_files(local, monkeypatch):
+    (local / ".orch").rmdir()
+    monkeypatch.setattr(os, "execv", lambda *_: None)
+    launch.start({"script": ["a.py"]}, str(local))
+    assert (local / ".orch").is_dir()
+
+
 def start_on_a_node(local, plan):
     """The output of a run on a node whose Python lacks orch."""
     venv.create(local.parent / "node", symlinks=True)
