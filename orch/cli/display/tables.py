@@ -60,8 +60,9 @@ def job_details(
 
 
 def job_status(job: responses.Job | responses.JobListStub, detail: str) -> str:
-    """The status of a job, with whether it was stopped, or else a `detail` such as its outcome."""
-    detail = "stopped" if job["Stop"] else detail
+    """The status of a job, with a `detail` such as its outcome. A stop changes nothing about a job that had ended."""
+    if job["Stop"] and detail not in ("complete", "failed"):
+        detail = "stopped"
     return f"{job['Status']} ({detail})" if detail else job["Status"]
 
 

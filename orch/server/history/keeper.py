@@ -20,7 +20,7 @@ from orch.common.protocols.messages import CallRequest
 from orch.core.run_data.rules import MAX_DELETIONS
 from orch.core.state.run_data import stored
 from orch.core.state.workloads import job_history as index
-from orch.core.state.workloads.outcome import job_outcome
+from orch.core.state.workloads.outcome import shown_outcome
 from orch.core.watchers.history import is_full, making_room, trim
 from orch.model.allocs.alloc import RUNNING, Allocation
 from orch.model.command import Event, HistoryUpdate
@@ -351,7 +351,7 @@ class HistoryKeeper:
         key, changed = (*job_key, job.create_index), index.last_change(state, job)
         if (known := index.histories(state).get(key)) is not None and index.is_recorded(state, job, known):
             return None
-        row = replace(self._row(key), record_index=changed, outcome=job_outcome(state, job).status)
+        row = replace(self._row(key), record_index=changed, outcome=shown_outcome(state, job).status)
         record = index.final_record(state, job)
         try:
             if index.stores_outcomes(state, job):

@@ -181,3 +181,9 @@ def test_only_the_newest_arrays_are_counted_and_a_count_may_be_missing(member, m
     assert re.findall(r"of (\d) items done", member("job status").out) == ["3"]
     respond(monkeypatch, "/v1/runs/counts", orch.Forbidden("Permission denied"))
     assert "items done" not in member("job status").out
+
+
+def test_a_stop_changes_no_status_of_a_run_that_had_ended(member):
+    job = member.finish("true")
+    member.stop(job)
+    assert fields(member(f"job status {job.id}").out)["Status"] == "dead (complete)"
