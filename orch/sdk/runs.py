@@ -18,12 +18,13 @@ from orch.sdk.connection import current_connection
 from orch.sdk.jobs.handle import JobHandle, register
 from orch.sdk.jobs.pinned_inputs import submission_lines
 from orch.sdk.launch.import_guard import check_not_importing
+from orch.sdk.launch.project.defaults import with_defaults
 from orch.sdk.launch.retries import patiently
 from orch.sdk.launch.settings import arrays
 from orch.sdk.launch.settings.idle_gpus import check_launcher
 from orch.sdk.launch.settings.run_options import PreparedRun, RunOptions
 from orch.sdk.launch.settings.run_root import rooted
-from orch.sdk.launch.slurm.batch_script import with_directives
+from orch.sdk.launch.slurm.batch_script import Program, with_directives
 from orch.sdk.launch.uploads import upload
 from orch.task.plan import Plan
 from orch.task.slurm.job import SlurmPlan
@@ -107,12 +108,18 @@ def _discard(client: Client, job: tuple[str, str], release: str, *, has_secrets:
             api.delete_var(variable_path(job[1], release), namespace=job[0]).send(client)
 
 
+def program_settings(settings: ProgramSettings, words: Sequence[str]) -> Program:
+    """The given settings, over a Slurm script's directives, over the project's. Raises: BadRequest, TypeError."""
+    settings, slurm = with_directives(settings, words)
+    return Program(with_defaults(settings, "Slurm script" if slurm else "script", words[0]), slurm)
+
+
 def run_script(script: str | Path, *args: str, **settings: Unpack[ProgramSettings]) -> JobHandle:
     """Upload the working directory, by default the current one, and run a script of it. Settings as for `function`.
 
     With `array` or `each`, the script runs once for each item, and the handle's `items()` has the finished items.
     """
-    settings, slurm = with_directives(settings, [str(Path(script).resolve())])
+    settings, slurm = program_settings(settings, [str(Path(script).resolve())])
     return start_script(settings, {}, script, *args, slurm=slurm)
 
 
@@ -165,7 +172,7 @@ def run_command(program: str, *args: str, **settings: Unpack[ProgramSettings]) -
 
     The `#SBATCH` lines of a Slurm script are defaults for the settings, and such a script runs only on the first node.
     """
-    settings, slurm = with_directives(settings, [program, *args])
+    settings, slurm = program_settings(settings, [program, *args])
     return start_command(settings, {}, program, *args, slurm=slurm)
 
 

@@ -13,6 +13,7 @@ _SETTINGS: Final = {
     "-cpus 3": ".Resources.Cores == 3",
     "-gpus 2": 'any(.Resources.Devices[]; .Name == "gpu" and .Count == 2)',
     "-gpu-model own": '.Orch.GPUModel == "own"',
+    "-constraint host!=own": 'any(.Constraints[]; .RTarget == "own" and .Operand == "!=")',
     "-tpus 4": 'any(.Resources.Devices[]; .Name == "tpu" and .Count == 4)',
     "-fpgas 3": 'any(.Resources.Devices[]; .Name == "fpga" and .Count == 3)',
     "-memory 77MiB": ".Resources.MemoryMB == 77",

@@ -181,6 +181,10 @@ NAMED: Final = {
         "serve -detach -replicas -concurrency -idle-timeout -start-timeout -drain-timeout -max-queue -max-request-size "
         "-gpus -network -retries, endpoint list -json -t, endpoint status -json -t"
     ),
+    "sdk/launch/project/test_runs.py::test_each_command_takes_the_profile_and_names_the_file": (
+        "run -profile, shell -profile, serve -profile -constraint"
+    ),
+    "sdk/launch/project/test_runs.py::test_a_secret_leaves_only_while_the_file_is_trusted": "trust -yes -revoke",
     "serving/test_settings.py::test_the_flags_of_runs_reach_the_job": (
         "serve -node-pool -priority -meta -notify -after -disk -cpus -memory -gpu-model -tpus -fpgas -rdma -image "
         "-volume -kill-signal -kill-timeout"

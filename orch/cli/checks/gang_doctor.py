@@ -61,6 +61,7 @@ def _submit(client: Client, pool: str, gpus: int, image: str, pip: Sequence[str]
         return run_script(
             script,
             working_dir=directory,
+            profile="none",
             nodes=2,
             gpus=gpus,
             node_pool=pool,

@@ -23,7 +23,7 @@ from orch.cli.failure import Failure
 from orch.cli.late_flags import reject_late_flags
 from orch.cli.runs import run_help, run_line
 from orch.cli.runs.run_end import record_of, report_end
-from orch.cli.runs.run_flags import settings_of
+from orch.cli.runs.run_flags import settings_of, show_as_flags
 from orch.cli.runs.run_hints import hint_for
 from orch.cli.runs.run_line import FLAGS, JOB_FLAGS, SHARED_FLAGS
 from orch.cli.runs.run_placement import announce, warn_if_unfit
@@ -68,7 +68,7 @@ def run(call: Call) -> int:
     All words after the program are the program's. One of orch's flags there, written with a single dash, is an error,
     unless -- comes before the program.
 
-    The #SBATCH lines of a Slurm script are defaults for the flags.
+    The #SBATCH lines of a Slurm script are defaults for the flags, and so is [tool.orch] in pyproject.toml.
 
     A job file is -, a URL, or a name that ends in .hcl, .nomad or .json.
 
@@ -121,30 +121,18 @@ def _command_settings(words: Sequence[str], settings: ProgramSettings) -> Progra
     return completed
 
 
-def _show_as_flags(call: Call, settings: ProgramSettings) -> None:
-    """The download and the advice at a run's end follow the flags, to which a Slurm script's directives add."""
-    flags = dict(call.parsed.flags)
-    if paths := settings.get("outputs"):
-        flags["output"] = tuple(map(str, paths))
-    if isinstance(memory := settings.get("memory"), int):
-        flags["memory"] = f"{memory}MiB"
-    call.parsed = call.parsed._replace(flags=flags)
-
-
 def _run_program(call: Call) -> int:
     from orch.cli.runs.run_streams import start_with_streams
     from orch.sdk.launch.settings.arrays import is_array
-    from orch.sdk.launch.slurm.batch_script import with_directives
-    from orch.sdk.runs import start_command, start_script
+    from orch.sdk.runs import program_settings, start_command, start_script
 
     call.send(api.get_status_leader())  # fail before packing if no cluster runs
     is_script = run_line.is_script(call.args[0])
     piped = None
     try:
-        settings, slurm = with_directives(settings_of(call), call.args)
+        settings, slurm = program_settings(settings_of(call), call.args)
         start = partial(start_script if is_script else start_command, slurm=slurm)
-        if slurm:
-            _show_as_flags(call, settings)
+        show_as_flags(call, settings)
         if not is_script:
             settings = _command_settings(call.args, settings)
             call.parsed = call.parsed._replace(arguments=run_line.as_command(call.args))

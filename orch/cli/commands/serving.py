@@ -46,13 +46,15 @@ def serve(call: Call) -> int:
       $ orch serve -name chat -gpus 1 -pip vllm -port 8000 -check /health -input model:weights -- vllm serve weights
     """
     from orch.sdk.endpoint.serving import follow_release, submit_release
+    from orch.sdk.launch.project.defaults import with_defaults
 
     reject_late_flags(call, serve.flags)
-    if not call.text("name"):
-        raise call.usage_error("Name the endpoint with -name, before the program")
     program, *args = call.args
+    settings = with_defaults(cast(ServeSettings, settings_of(call, _SETTINGS)), "endpoint", program)
+    if not settings.get("name"):
+        raise call.usage_error("Name the endpoint with -name, before the program")
     try:
-        endpoint = submit_release(cast(ServeSettings, settings_of(call, _SETTINGS)), program, args)
+        endpoint = submit_release(settings, program, args)
     except TypeError as error:
         raise Failure(f"Error: {error}") from None
     name = endpoint.job.id

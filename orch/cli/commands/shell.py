@@ -15,7 +15,7 @@ from orch.cli.commands.script_run import name_left_files
 from orch.cli.display.render import go_duration
 from orch.cli.failure import Failure
 from orch.cli.main import INTERRUPTED
-from orch.cli.runs.run_flags import common_flags, settings_of
+from orch.cli.runs.run_flags import common_flags, settings_of, show_as_flags
 from orch.cli.websocket import WebSocket
 from orch.model.allocs.termination import TIMED_OUT, Reason
 from orch.model.errors import OrchError
@@ -58,11 +58,13 @@ def shell(call: Call) -> int:
     Example:
       $ orch shell -gpus 1 -time-limit 2h
     """
+    from orch.sdk.launch.project.defaults import with_defaults
     from orch.sdk.launch.settings.run_options import RunOptions
     from orch.sdk.runs import start
 
     call.send(api.get_status_leader())  # fail before packing if no cluster runs
-    settings = settings_of(call)
+    settings = with_defaults(settings_of(call), "shell")
+    show_as_flags(call, settings)
     settings.setdefault("time_limit", _default_limit(call))
     try:
         options = RunOptions.in_current_directory(settings)

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
-from typing import Final, cast
+from typing import Any, Final, cast
 
 from orch.cli.command import Call
 from orch.cli.failure import Failure
@@ -19,12 +18,13 @@ from orch.model.spec.python.run_settings import (
     RunSettings,
     described,
 )
+from orch.sdk.launch.settings.gpu_text import split_gpus
 
 _DEFAULTS: Final[Mapping[Syntax, object]] = {"text": "", "number": "", "integer": 0, "switch": False}
 """A flag of any other syntax is repeatable."""
 _MORE_FORMS: Final = {
     "env": " A name alone passes this shell's value as a secret.",
-    "gpus": " A100:2 also names the model.",
+    "gpus": " A100:2 also names the model, and A100,H100:2 takes either model.",
 }
 """What a flag accepts beyond its keyword in Python."""
 
@@ -70,7 +70,7 @@ def settings_of(call: Call, flags: Mapping[str, tuple[Flag, Syntax]] = _SETTINGS
 
     given = {name: _value(call, flag, syntax) for name, (flag, syntax) in flags.items() if call.has(flag.name)}
     settings = cast(ProgramSettings, given)
-    model = _gpus(call.text("gpus"))[0] if call.has("gpus") else ""
+    model = split_gpus(call.text("gpus"))[0] if call.has("gpus") else ""
     if model and settings.setdefault("gpu_model", model) != model:
         raise Failure("-gpus and -gpu-model name different models: pass one of them")
     if given.get("resume"):
@@ -83,10 +83,17 @@ def settings_of(call: Call, flags: Mapping[str, tuple[Flag, Syntax]] = _SETTINGS
     return settings
 
 
-def _gpus(text: str) -> tuple[str, str]:
-    """The model and the number of `A100:2`, `A100` or `2`."""
-    named = re.fullmatch(r"([A-Za-z][^:]*):([^:]*)|([A-Za-z][\w -]*[0-9][\w -]*)", text)
-    return (named[1] or named[3], "1" if named[3] else named[2]) if named else ("", text)
+def show_as_flags(call: Call, settings: Mapping[str, Any]) -> None:
+    """What a command does around its run follows the flags, to which a project and a Slurm script add."""
+    flags = dict(call.parsed.flags)
+    for name, flag in (("outputs", "output"), ("ports", "port"), ("publish", "publish")):
+        if values := settings.get(name):
+            flags[flag] = tuple(map(str, values))
+    if checkpoint := settings.get("checkpoint"):
+        flags["checkpoint"] = str(checkpoint)
+    if memory := settings.get("memory"):
+        flags["memory"] = f"{memory}MiB" if isinstance(memory, int) else memory
+    call.parsed = call.parsed._replace(flags=flags)
 
 
 def _variable(text: str) -> tuple[str, str | None]:
@@ -114,7 +121,7 @@ def _value(call: Call, declared: Flag, syntax: Syntax) -> object:
             return _duration(flag, call.text(flag))
         case "number":
             try:
-                return float(_gpus(call.text(flag))[1] if flag == "gpus" else call.text(flag))
+                return float(split_gpus(call.text(flag))[1] if flag == "gpus" else call.text(flag))
             except ValueError:
                 raise invalid(call.text(flag), "a number" + ", or MODEL:N such as A100:2" * (flag == "gpus")) from None
         case "pairs" if flag == "env":

@@ -23,6 +23,7 @@ Upload     -include PATH   also upload an ignored path, or a credential file
 Results    -output PATH    download this file or directory at the end
            -checkpoint DIR keep this directory for a retry or -resume JOB
 Scale      -nodes 2        run on several nodes   -array 0-99  once per index
+Defaults   -profile NAME   choose a profile of [tool.orch] in pyproject.toml
 Control    -detach         print the run's ID and exit   -name NAME  -retries N
 
 `{program} run -help` describes all flags, also those for job files.

@@ -173,7 +173,7 @@ class Job(JobBlock):
     namespace: str = about(
         "Namespace of the job; job IDs are unique within a namespace.",
         default="default",
-        setting=Setting("Namespace of the run's job. Default: the connection's."),
+        setting=Setting("Namespace of the run's job. Default: the connection's.", in_project="never"),
     )
     id: str = about("Identifier used by commands and the API. Default: the block's label.", default="")
     parent_id: str = about(hcl="", default="")
@@ -186,14 +186,17 @@ class Job(JobBlock):
     priority: int = about(
         "1 to 100; higher priorities are scheduled first and may preempt lower ones.",
         is_nullable=True,
-        setting=Setting(flag="priority n", section="Resources"),
+        setting=Setting(flag="priority n", section="Resources", in_project="free"),
     )
     all_at_once: bool = about("Commit a plan only if all of its allocations fit.", default=False)
     datacenters: Items[str] = about(
-        "Datacenters that may run the job; `*` is a wildcard.", setting=Setting("Datacenters to run in. Default: all.")
+        "Datacenters that may run the job; `*` is a wildcard.",
+        setting=Setting("Datacenters to run in. Default: all.", in_project="free"),
     )
     node_pool: str = about(
-        "Node pool that may run the job.", default="", setting=Setting(flag="node-pool name", section="Resources")
+        "Node pool that may run the job.",
+        default="",
+        setting=Setting(flag="node-pool name", section="Resources", in_project="free"),
     )
     constraints: Items[Constraint] = about("Conditions that a node must meet.", hcl="constraint")
     affinities: Items[Affinity] = about("Preferences for or against nodes.", hcl="affinity")
@@ -209,7 +212,9 @@ class Job(JobBlock):
     dispatch_idempotency_token: str = about(hcl="", is_nullable=True)
     payload: Base64 | None = about(hcl="")
     meta: StrMap[str] = about(
-        "Metadata, passed to tasks as NOMAD_META_ variables.", form="either", setting=Setting(flag="meta key=value")
+        "Metadata, passed to tasks as NOMAD_META_ variables.",
+        form="either",
+        setting=Setting(flag="meta key=value", in_project="free"),
     )
     consul_namespace: str = about(hcl="", default="")
     vault_namespace: str = about(hcl="", default="")

@@ -37,17 +37,21 @@ class TaskOptions(OrchBlock):
         json="GPUs",
         replaces_tasks=True,
         is_always_shown=True,
-        setting=Setting("GPUs: whole GPUs, or a share of one such as 0.5.", "gpus n", section="Resources"),
+        setting=Setting(
+            "GPUs: whole GPUs, or a share of one such as 0.5.", "gpus n", section="Resources", in_project="free"
+        ),
     )
     gpu_memory: str = about(
         "A share of one GPU by memory, such as `12GiB`.",
         json="GPUMemory",
         replaces_tasks=True,
         is_always_shown=True,
-        setting=Setting(),
+        setting=Setting(in_project="free"),
     )
     gpu_model: str = about(
-        "Words of the GPUs' vendor or model, such as `H100` or `amd`.", json="GPUModel", replaces_tasks=True
+        "Words of the GPUs' vendor or model, such as `H100` or `amd`. Commas separate alternatives.",
+        json="GPUModel",
+        replaces_tasks=True,
     )
     host_share: Items[str] = about(
         "`cpu`, `memory` or both: raises the request to the task's share of its host's GPUs, TPUs or FPGAs.",
@@ -65,7 +69,7 @@ class TaskOptions(OrchBlock):
     idle_gpu: IdleGPU | None = about(
         "Warns about the task, and then fails it, while all of its GPUs are idle.",
         json="IdleGPU",
-        setting=Setting('Fail the run if its GPUs stay idle: `{"below": 5, "after": "1h"}`.'),
+        setting=Setting('Fail the run if its GPUs stay idle: `{"below": 5, "after": "1h"}`.', in_project="free"),
     )
     inputs: Items[str] = about(
         "Named data to read, such as `corpus@3:local/data`. The servers pin each entry to one version.",
@@ -107,13 +111,17 @@ class Endpoint(JobBlock):
     port: int = about(
         "Port that the program listens on, and finds in `PORT`. Unset: 8000, or any free port in the host's network.",
         replaces_tasks=True,
-        setting=Setting("Port that the program listens on. Default: the port in $PORT.", "port port"),
+        setting=Setting(
+            "Port that the program listens on. Default: the port in $PORT.", "port port", in_project="free"
+        ),
     )
     check: str = about(
         "Path that responds with a status below 400 once the program is ready. Unset: `/` must give no server error.",
         replaces_tasks=True,
         setting=Setting(
-            "Path that responds with a status below 400 once the program is ready, such as /health.", "check path"
+            "Path that responds with a status below 400 once the program is ready, such as /health.",
+            "check path",
+            in_project="free",
         ),
     )
     min_replicas: int = about("Fewest replicas. With 0, an idle endpoint sleeps.", default=1)
@@ -121,34 +129,39 @@ class Endpoint(JobBlock):
     concurrency: int = about(
         "Open requests for each replica, above which the endpoint grows.",
         default=32,
-        setting=Setting(flag="concurrency n"),
+        setting=Setting(flag="concurrency n", in_project="free"),
     )
     idle_timeout: Duration = about(
         "How long a replica stays after the load last needed it.",
         default="5m",
-        setting=Setting(flag="idle-timeout duration"),
+        setting=Setting(flag="idle-timeout duration", in_project="free"),
     )
     start_timeout: Duration = about(
         "How long a replica may take to become ready, and a request may wait for a replica.",
         default="30m",
-        setting=Setting(flag="start-timeout duration"),
+        setting=Setting(flag="start-timeout duration", in_project="free"),
     )
     max_queue: int = about(
-        "Requests that may wait for a replica, at each ingress.", default=1000, setting=Setting(flag="max-queue n")
+        "Requests that may wait for a replica, at each ingress.",
+        default=1000,
+        setting=Setting(flag="max-queue n", in_project="free"),
     )
     max_request_size: str = about(
-        "Largest body of a request.", default="1GiB", setting=Setting(flag="max-request-size size")
+        "Largest body of a request.", default="1GiB", setting=Setting(flag="max-request-size size", in_project="free")
     )
     allowed_origins: Items[str] = about(
         "Origins of pages that may call the endpoint, such as `https://app.example.com`, or `*` for all.",
-        setting=Setting("Origin of a page that may call the endpoint, or * for all.", "allow-origin origin"),
+        setting=Setting(
+            "Origin of a page that may call the endpoint, or * for all.", "allow-origin origin", in_project="trusted"
+        ),
     )
     sticky: bool = about(
-        "Sends all requests of one token and address to the same replica.", setting=Setting(flag="sticky")
+        "Sends all requests of one token and address to the same replica.",
+        setting=Setting(flag="sticky", in_project="free"),
     )
     localhost: bool = about(
         "Gives the program `Host: localhost:PORT`, for programs that reject other names.",
-        setting=Setting(flag="localhost"),
+        setting=Setting(flag="localhost", in_project="free"),
     )
 
     def nearest_count(self, count: int) -> int:
@@ -172,12 +185,13 @@ class JobOptions(OrchBlock):
             section="Several nodes",
             not_for=("endpoint", "array", "kept worker"),
             array_advice=ONE_NODE,
+            in_project="free",
         ),
     )
     after: Items[str] = about(
         "IDs of batch jobs in the same namespace that must succeed before this job starts.",
         is_always_shown=True,
-        setting=Setting("Job that must succeed first.", "after job", also_takes="HasId"),
+        setting=Setting("Job that must succeed first.", "after job", also_takes="HasId", in_project="never"),
     )
     max_parallel: int = about(
         "Limit on running allocations of a batch job, or on running children of a parameterized job.",
@@ -186,7 +200,7 @@ class JobOptions(OrchBlock):
     regions: Items[str] = about(
         "Regions that may run the job, in order of preference.",
         is_always_shown=True,
-        setting=Setting(not_for=("endpoint", "kept worker")),
+        setting=Setting(not_for=("endpoint", "kept worker"), in_project="trusted"),
     )
     nodes: int = about("Makes the job's one group a gang, with one member on each of this many nodes.")
     min_run_duration: Duration = about(
@@ -196,6 +210,7 @@ class JobOptions(OrchBlock):
             "min-run-duration duration",
             section="Resources",
             not_for=("endpoint",),
+            in_project="free",
         ),
     )
     stall_timeout: Duration = about(
@@ -205,6 +220,7 @@ class JobOptions(OrchBlock):
             "stall-timeout duration",
             section="Checkpoints, failures and stops",
             not_for=("shell", "endpoint", "kept worker"),
+            in_project="free",
         ),
     )
     # A shell takes no rule for exit codes, because the shell's exit code is not that of its task.
@@ -215,6 +231,7 @@ class JobOptions(OrchBlock):
             "fail-on-exit-code code",
             section="Checkpoints, failures and stops",
             not_for=("shell", "endpoint"),
+            in_project="free",
         ),
     )
     requeue_on_exit_codes: Items[int] = about(
@@ -225,6 +242,7 @@ class JobOptions(OrchBlock):
             section="Checkpoints, failures and stops",
             not_for=("shell", "endpoint", "array"),
             array_advice="use retries to run a failed item again",
+            in_project="free",
         ),
     )
     requeue_at_time_limit: bool = about(
@@ -235,6 +253,7 @@ class JobOptions(OrchBlock):
             section="Checkpoints, failures and stops",
             not_for=("shell", "endpoint", "array"),
             array_advice="use timeout with retries to continue a long item from its checkpoint",
+            in_project="free",
         ),
     )
     restore_own_files: bool = about(
@@ -244,11 +263,12 @@ class JobOptions(OrchBlock):
             section="Several nodes",
             not_for=("shell", "endpoint", "array", "kept worker"),
             array_advice=ONE_NODE,
+            in_project="free",
         ),
     )
     notify: Items[str] = about(
         "Webhooks of the namespace to notify: `team` for every event, or `team:failed,preempted`.",
-        setting=Setting("Webhook to notify, such as team or team:failed.", "notify name"),
+        setting=Setting("Webhook to notify, such as team or team:failed.", "notify name", in_project="free"),
     )
     yield_to_endpoints: bool = about(
         "Lets any endpoint preempt the job for its capacity or quota. The job is queued again and uses no attempt.",
@@ -257,6 +277,7 @@ class JobOptions(OrchBlock):
             "yield-to-endpoints",
             section="Checkpoints, failures and stops",
             not_for=("shell", "endpoint"),
+            in_project="free",
         ),
     )
     endpoint: Endpoint | None = about("Serves the job at a URL of the ingress, and scales the job by its requests.")

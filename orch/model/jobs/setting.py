@@ -21,6 +21,16 @@ Section = Literal[
     "Arrays",
 ]
 """A heading of `orch run -help`."""
+InProject = Literal["free", "upload", "download", "packages", "variables", "env files", "trusted", "never"]
+"""What a project's file, which a stranger may have written, can do with a setting before the user has trusted it.
+
+- `free`: anything, because the setting reads nothing of this machine and nothing of the team's data.
+- `upload`, `download`: name the project's own paths, but upload no credentials, and download into no hidden directory.
+- `packages`: install what needs no more than such an upload, and none of the user's indexes.
+- `variables`: set those that no installer reads.
+- `env files`, `trusted`: nothing. An env file also needs the user's word for each variable of the shell that it names.
+- `never`: the file cannot have the setting.
+"""
 ONE_NODE = "each item runs on one node; start a run for each gang"
 """The `array_advice` of the settings of gangs."""
 
@@ -47,5 +57,7 @@ class Setting(NamedTuple):
     """Ends the error of an array that rejects the setting: the reason, or what to do instead."""
     help_for: Mapping[RunKind, str] = MappingProxyType({})
     """The help for a kind of run in which the setting has another meaning or default."""
+    in_project: InProject | None = None
+    """Every setting needs a value: a project's file cannot have a setting without."""
     also_takes: str = ""
     """For a job's field, the name of a type that the builders convert into an item of the field."""

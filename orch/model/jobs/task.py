@@ -190,7 +190,12 @@ class Task(LazyBlock):
         "Environment variables.",
         form="either",
         replaces_tasks=True,
-        setting=Setting("Environment variable for the run.", "env name=value", section="Packages and variables"),
+        setting=Setting(
+            "Environment variable for the run.",
+            "env name=value",
+            section="Packages and variables",
+            in_project="variables",
+        ),
     )
     services: Items[Service] = about("Services to register for discovery.", hcl="service")
     vault: VaultConfig | None = about("Gives the task a Vault token.", replaces_tasks=True)
@@ -212,6 +217,7 @@ class Task(LazyBlock):
             help="Time for the program to save and exit after the stop signal. Default: 30s.",
             flag="kill-timeout duration",
             section="Checkpoints, failures and stops",
+            in_project="free",
         ),
     )
     log_config: LogConfig | None = about("Log rotation.", hcl="logs", default={})
@@ -228,6 +234,7 @@ class Task(LazyBlock):
             help="Signal that asks the program to stop. Default: SIGTERM if the program handles it, else SIGINT.",
             flag="kill-signal signal",
             section="Checkpoints, failures and stops",
+            in_project="free",
         ),
     )
     kind: str = about(unsupported="It marks the proxies of Consul Connect.")

@@ -40,6 +40,7 @@ def submit_import(client: Client, url: str, *, publish_as: str, anonymous: bool,
     settings: ProgramSettings = {
         "cluster": Connection(client),
         "name": name,
+        "profile": "none",
         "secrets": {} if anonymous else secrets_of(location.scheme, os.environ),
         "disk": disk,
         "checkpoint": progress.CHECKPOINT,

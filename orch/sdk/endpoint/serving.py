@@ -23,6 +23,7 @@ from orch.sdk.endpoint.endpoints import EndpointHandle
 from orch.sdk.jobs.handle import POLL_SECONDS, JobHandle
 from orch.sdk.jobs.job_text import state_text
 from orch.sdk.jobs.logs import log_tail
+from orch.sdk.launch.project.defaults import with_defaults
 from orch.sdk.launch.retries import patiently
 from orch.sdk.launch.settings.serve_options import ServeOptions
 from orch.sdk.runs import script_words, submit_run
@@ -48,7 +49,7 @@ def serve(program: str | Path, *args: str, wait: bool = True, **settings: Unpack
     Uploads the working directory as `run_script` does, and waits until the release takes the requests.
     Raises: OrchError with the end of the log if the release does not become ready.
     """
-    endpoint = submit_release(settings, str(program), args)
+    endpoint = submit_release(with_defaults(settings, "endpoint", str(program)), str(program), args)
     if wait:
         follow_release(endpoint, log.info)
     return endpoint

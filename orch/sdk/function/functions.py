@@ -62,8 +62,9 @@ class Function[**P, R](RecognizedFunction):
     def submit(self, *args: P.args, **kwargs: P.kwargs) -> JobHandle:
         """Start one call; `result()` of the job returns its value. With `keep_warm`, calls share a job and a worker."""
         from orch.sdk.function.function_runs import start_call
+        from orch.sdk.launch.project.defaults import with_defaults
 
-        return start_call(self._function, self._settings, self._owner, (args, kwargs))
+        return start_call(self._function, with_defaults(self._settings, "call"), self._owner, (args, kwargs))
 
     @overload
     def map(
@@ -74,8 +75,9 @@ class Function[**P, R](RecognizedFunction):
     def map(self, *iterables: Iterable[Any], max_parallel: int = DEFAULT_PARALLEL) -> JobHandle:
         """Start a call for each item, at most `max_parallel` at a time; iterating the job gives the values."""
         from orch.sdk.function.function_runs import start_map
+        from orch.sdk.launch.project.defaults import with_defaults
 
-        return start_map(self._function, self._settings, self._owner, iterables, max_parallel)
+        return start_map(self._function, with_defaults(self._settings, "map"), self._owner, iterables, max_parallel)
 
 
 def _checked(settings: FunctionSettings) -> FunctionSettings:

@@ -20,6 +20,7 @@ from orch.model.values import DEFAULT_PARALLEL
 from orch.sdk.function import function_runs
 from orch.sdk.kept_worker.dispatcher import CallFuture, Dispatcher
 from orch.sdk.kept_worker.executor_code import ExecutorCode
+from orch.sdk.launch.project.defaults import with_defaults
 from orch.task.calls import kept_state
 
 KEEP_WARM: Final = "60s"
@@ -57,6 +58,7 @@ class Executor(concurrent.futures.Executor):
                     f"an executor's calls share their workers, so it takes no {name}: "
                     f"orch.function(f, {name}=...).submit() gives a call a run of its own"
                 )
+        settings = with_defaults(settings, "executor")
         if settings.get("keep_warm") is None:
             settings["keep_warm"] = KEEP_WARM
         function_runs.options_of(settings)

@@ -3,6 +3,7 @@
 A run is a batch job. Its upload has the project and `orch.task`, the code that prepares the environment and starts the
 program on the node. Everything here runs on the submitter's machine:
 
+- `project/`    adds the defaults of `pyproject.toml` to a run's settings
 - `settings/`   checks a run's settings, and builds its job
 - `slurm/`      reads the directives of a Slurm script
 - `pins/`       reads what a project declares about its Python and its packages

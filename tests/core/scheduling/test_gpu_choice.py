@@ -54,6 +54,13 @@ def test_several_gpus_are_whole_cards_unless_the_model_names_mig():
     assert models(World([cards("L4", 2), MIG]).train("j", 2, GPUModel="MIG")) == ["MIG 1g"]
 
 
+def test_commas_separate_alternative_models():
+    world = World([cards("L4", 1)], [cards("A100", 1)], [cards("H100", 1)])
+    placed = [task for name in "abc" for task in world.train(name, 1, GPUModel="A100, H100,")]
+    assert models(placed) == ["A100", "H100"]
+    assert World([MIG]).train("j", 2, GPUModel="1g,MIG 3g") == []
+
+
 def test_device_blocks_take_any_gpu():
     world = World([H100, RYZEN], [A100], [MI300])
     world.submit("default", "one", job={"Constraints": [pinned(1)]}, Devices=[{"Name": "gpu"}])

@@ -41,20 +41,28 @@ def is_acceptable(group: DeviceGroup, request: RequestedDevice) -> bool:
 
     Several MIG instances have no peer-to-peer access, and CUDA may show a process only the first.
     """
-    needs_whole = isinstance(request, CardRequest) and request.count > 1 and "mig" not in _words(request.gpu_model)
-    if needs_whole and group.vendor == "nvidia" and grade_of(group) == PARTITION:
-        return False
+    is_several = isinstance(request, CardRequest) and request.count > 1
+    if is_several and group.vendor == "nvidia" and grade_of(group) == PARTITION:
+        return any("mig" in _words(model) and has_model(group, model) for model in _alternatives(request))
     if isinstance(request, CardRequest) and group.vendor == "intel" and grade_of(group) == INTEGRATED:
         return False
     return not isinstance(request, ModelRequest) or has_model(group, request.gpu_model)
 
 
-def has_model(group: DeviceGroup, model: str) -> bool:
-    """Whether each word of `model` is a word of the group's vendor, name or product, so that A10 is not A100."""
-    if not model:
+def _alternatives(request: RequestedDevice) -> list[str]:
+    return request.gpu_model.split(",") if isinstance(request, ModelRequest) else []
+
+
+def has_model(group: DeviceGroup, models: str) -> bool:
+    """Whether the group's vendor, name and product have all words of a model, so that A10 is not A100.
+
+    Commas separate the models.
+    """
+    if not models:
         return True
     product = group.attributes.get("product")
-    return _words(model) <= _words(f"{group.vendor} {group.name} {(product and product.string) or ''}")
+    own = _words(f"{group.vendor} {group.name} {(product and product.string) or ''}")
+    return any(words and words <= own for words in map(_words, models.split(",")))
 
 
 def _words(text: str) -> set[str]:

@@ -8,7 +8,9 @@ from orch.model.jobs.setting import HasId, Setting
 
 
 class JobFields(TypedDict, total=False):
-    namespace: Annotated[str | None, Setting(help="Namespace of the run's job. Default: the connection's.")]
+    namespace: Annotated[
+        str | None, Setting(help="Namespace of the run's job. Default: the connection's.", in_project="never")
+    ]
     priority: Annotated[
         int | None,
         Setting(
@@ -16,15 +18,24 @@ class JobFields(TypedDict, total=False):
             flag="priority n",
             syntax="integer",
             section="Resources",
+            in_project="free",
         ),
     ]
-    datacenters: Annotated[Sequence[str] | None, Setting(help="Datacenters to run in. Default: all.")]
+    datacenters: Annotated[
+        Sequence[str] | None, Setting(help="Datacenters to run in. Default: all.", in_project="free")
+    ]
     node_pool: Annotated[
-        str | None, Setting(help="Node pool that may run the job.", flag="node-pool name", section="Resources")
+        str | None,
+        Setting(help="Node pool that may run the job.", flag="node-pool name", section="Resources", in_project="free"),
     ]
     meta: Annotated[
         Mapping[str, Any] | None,
-        Setting(help="Metadata, passed to tasks as NOMAD_META_ variables.", flag="meta key=value", syntax="pairs"),
+        Setting(
+            help="Metadata, passed to tasks as NOMAD_META_ variables.",
+            flag="meta key=value",
+            syntax="pairs",
+            in_project="free",
+        ),
     ]
     gang_within: Annotated[
         str | None,
@@ -34,15 +45,20 @@ class JobFields(TypedDict, total=False):
             section="Several nodes",
             not_for=("endpoint", "array", "kept worker"),
             array_advice="each item runs on one node; start a run for each gang",
+            in_project="free",
         ),
     ]
     after: Annotated[
         str | HasId | Sequence[str | HasId] | None,
-        Setting(help="Job that must succeed first.", flag="after job", syntax="texts"),
+        Setting(help="Job that must succeed first.", flag="after job", syntax="texts", in_project="never"),
     ]
     regions: Annotated[
         Sequence[str] | None,
-        Setting(help="Regions that may run the job, in order of preference.", not_for=("endpoint", "kept worker")),
+        Setting(
+            help="Regions that may run the job, in order of preference.",
+            not_for=("endpoint", "kept worker"),
+            in_project="trusted",
+        ),
     ]
     min_run_duration: Annotated[
         str | timedelta | Literal[0] | None,
@@ -51,6 +67,7 @@ class JobFields(TypedDict, total=False):
             flag="min-run-duration duration",
             section="Resources",
             not_for=("endpoint",),
+            in_project="free",
         ),
     ]
     stall_timeout: Annotated[
@@ -60,6 +77,7 @@ class JobFields(TypedDict, total=False):
             flag="stall-timeout duration",
             section="Checkpoints, failures and stops",
             not_for=("shell", "endpoint", "kept worker"),
+            in_project="free",
         ),
     ]
     fail_on_exit_codes: Annotated[
@@ -70,6 +88,7 @@ class JobFields(TypedDict, total=False):
             syntax="exit codes",
             section="Checkpoints, failures and stops",
             not_for=("shell", "endpoint"),
+            in_project="free",
         ),
     ]
     requeue_on_exit_codes: Annotated[
@@ -81,6 +100,7 @@ class JobFields(TypedDict, total=False):
             section="Checkpoints, failures and stops",
             not_for=("shell", "endpoint", "array"),
             array_advice="use retries to run a failed item again",
+            in_project="free",
         ),
     ]
     requeue_at_time_limit: Annotated[
@@ -92,6 +112,7 @@ class JobFields(TypedDict, total=False):
             section="Checkpoints, failures and stops",
             not_for=("shell", "endpoint", "array"),
             array_advice="use timeout with retries to continue a long item from its checkpoint",
+            in_project="free",
         ),
     ]
     restore_own_files: Annotated[
@@ -103,11 +124,17 @@ class JobFields(TypedDict, total=False):
             section="Several nodes",
             not_for=("shell", "endpoint", "array", "kept worker"),
             array_advice="each item runs on one node; start a run for each gang",
+            in_project="free",
         ),
     ]
     notify: Annotated[
         Sequence[str] | None,
-        Setting(help="Webhook to notify, such as team or team:failed.", flag="notify name", syntax="texts"),
+        Setting(
+            help="Webhook to notify, such as team or team:failed.",
+            flag="notify name",
+            syntax="texts",
+            in_project="free",
+        ),
     ]
     yield_to_endpoints: Annotated[
         bool | None,
@@ -117,6 +144,7 @@ class JobFields(TypedDict, total=False):
             syntax="switch",
             section="Checkpoints, failures and stops",
             not_for=("shell", "endpoint"),
+            in_project="free",
         ),
     ]
 
@@ -125,7 +153,10 @@ class EndpointFields(TypedDict, total=False):
     port: Annotated[
         int | None,
         Setting(
-            help="Port that the program listens on. Default: the port in $PORT.", flag="port port", syntax="integer"
+            help="Port that the program listens on. Default: the port in $PORT.",
+            flag="port port",
+            syntax="integer",
+            in_project="free",
         ),
     ]
     check: Annotated[
@@ -133,6 +164,7 @@ class EndpointFields(TypedDict, total=False):
         Setting(
             help="Path that responds with a status below 400 once the program is ready, such as /health.",
             flag="check path",
+            in_project="free",
         ),
     ]
     concurrency: Annotated[
@@ -141,12 +173,15 @@ class EndpointFields(TypedDict, total=False):
             help="Open requests for each replica, above which the endpoint grows. Default: 32.",
             flag="concurrency n",
             syntax="integer",
+            in_project="free",
         ),
     ]
     idle_timeout: Annotated[
         str | timedelta | Literal[0] | None,
         Setting(
-            help="How long a replica stays after the load last needed it. Default: 5m.", flag="idle-timeout duration"
+            help="How long a replica stays after the load last needed it. Default: 5m.",
+            flag="idle-timeout duration",
+            in_project="free",
         ),
     ]
     start_timeout: Annotated[
@@ -154,6 +189,7 @@ class EndpointFields(TypedDict, total=False):
         Setting(
             help="How long a replica may take to become ready, and a request may wait for a replica. Default: 30m.",
             flag="start-timeout duration",
+            in_project="free",
         ),
     ]
     max_queue: Annotated[
@@ -162,10 +198,12 @@ class EndpointFields(TypedDict, total=False):
             help="Requests that may wait for a replica, at each ingress. Default: 1000.",
             flag="max-queue n",
             syntax="integer",
+            in_project="free",
         ),
     ]
     max_request_size: Annotated[
-        str | None, Setting(help='Largest body of a request. Default: "1GiB".', flag="max-request-size size")
+        str | None,
+        Setting(help='Largest body of a request. Default: "1GiB".', flag="max-request-size size", in_project="free"),
     ]
     allowed_origins: Annotated[
         Sequence[str] | None,
@@ -173,12 +211,16 @@ class EndpointFields(TypedDict, total=False):
             help="Origin of a page that may call the endpoint, or * for all.",
             flag="allow-origin origin",
             syntax="texts",
+            in_project="trusted",
         ),
     ]
     sticky: Annotated[
         bool | None,
         Setting(
-            help="Sends all requests of one token and address to the same replica.", flag="sticky", syntax="switch"
+            help="Sends all requests of one token and address to the same replica.",
+            flag="sticky",
+            syntax="switch",
+            in_project="free",
         ),
     ]
     localhost: Annotated[
@@ -187,6 +229,7 @@ class EndpointFields(TypedDict, total=False):
             help="Gives the program Host: localhost:PORT, for programs that reject other names.",
             flag="localhost",
             syntax="switch",
+            in_project="free",
         ),
     ]
 
@@ -199,6 +242,7 @@ class TaskFields(TypedDict, total=False):
             flag="env name=value",
             syntax="pairs",
             section="Packages and variables",
+            in_project="variables",
         ),
     ]
     kill_timeout: Annotated[
@@ -207,6 +251,7 @@ class TaskFields(TypedDict, total=False):
             help="Time for the program to save and exit after the stop signal. Default: 30s.",
             flag="kill-timeout duration",
             section="Checkpoints, failures and stops",
+            in_project="free",
         ),
     ]
     kill_signal: Annotated[
@@ -215,17 +260,23 @@ class TaskFields(TypedDict, total=False):
             help="Signal that asks the program to stop. Default: SIGTERM if the program handles it, else SIGINT.",
             flag="kill-signal signal",
             section="Checkpoints, failures and stops",
+            in_project="free",
         ),
     ]
     gpus: Annotated[
         float | None,
         Setting(
-            help="GPUs: whole GPUs, or a share of one such as 0.5.", flag="gpus n", syntax="number", section="Resources"
+            help="GPUs: whole GPUs, or a share of one such as 0.5.",
+            flag="gpus n",
+            syntax="number",
+            section="Resources",
+            in_project="free",
         ),
     ]
-    gpu_memory: Annotated[str | None, Setting(help="A share of one GPU by memory, such as 12GiB.")]
+    gpu_memory: Annotated[str | None, Setting(help="A share of one GPU by memory, such as 12GiB.", in_project="free")]
     idle_gpu: Annotated[
-        Mapping[str, Any] | None, Setting(help='Fail the run if its GPUs stay idle: `{"below": 5, "after": "1h"}`.')
+        Mapping[str, Any] | None,
+        Setting(help='Fail the run if its GPUs stay idle: `{"below": 5, "after": "1h"}`.', in_project="free"),
     ]
     user: str | None
     lifecycle: Mapping[str, Any] | None

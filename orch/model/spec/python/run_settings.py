@@ -35,6 +35,15 @@ class OwnSettings(TypedDict, total=False):
             "Name of the run, which starts its job's ID. Default: the program's.",
             "name name",
             help_for={"endpoint": "Name of the endpoint, which is its job's ID and a part of its URL. Required."},
+            in_project="free",
+        ),
+    ]
+    profile: Annotated[
+        str | None,
+        Setting(
+            "Profile of [tool.orch] in pyproject.toml; none takes nothing from that file.",
+            "profile name",
+            in_project="never",
         ),
     ]
     pip: Annotated[
@@ -44,6 +53,7 @@ class OwnSettings(TypedDict, total=False):
             "pip requirement",
             "texts",
             section="Packages and variables",
+            in_project="packages",
         ),
     ]
     requirements: Annotated[
@@ -53,6 +63,7 @@ class OwnSettings(TypedDict, total=False):
             "requirements file",
             "texts",
             section="Packages and variables",
+            in_project="packages",
         ),
     ]
     project: Annotated[
@@ -61,15 +72,28 @@ class OwnSettings(TypedDict, total=False):
             "Directory of a uv, Poetry or setup.py project to install.",
             "project directory",
             section="Packages and variables",
+            in_project="trusted",
         ),
     ]
     extras: Annotated[
         Sequence[str],
-        Setting("Extra of the project to install.", "extra name", "texts", section="Packages and variables"),
+        Setting(
+            "Extra of the project to install.",
+            "extra name",
+            "texts",
+            section="Packages and variables",
+            in_project="free",
+        ),
     ]
     groups: Annotated[
         Sequence[str],
-        Setting("Dependency group of the project to install.", "group name", "texts", section="Packages and variables"),
+        Setting(
+            "Dependency group of the project to install.",
+            "group name",
+            "texts",
+            section="Packages and variables",
+            in_project="free",
+        ),
     ]
     python: Annotated[
         str | None,
@@ -77,17 +101,23 @@ class OwnSettings(TypedDict, total=False):
             "Python version, such as 3.12. Default: the project's, or the node's.",
             "python version",
             section="Packages and variables",
+            in_project="free",
         ),
     ]
     image: Annotated[
         str,
         Setting(
-            "Container image to run in. Default: the node's Python.", "image image", section="Packages and variables"
+            "Container image to run in. Default: the node's Python.",
+            "image image",
+            section="Packages and variables",
+            in_project="free",
         ),
     ]
     working_dir: Annotated[
         str | Path | None,
-        Setting("Directory to upload and to run in. Default: the current one, and none for a function."),
+        Setting(
+            "Directory to upload and to run in. Default: the current one, and none for a function.", in_project="upload"
+        ),
     ]
     include: Annotated[
         Paths,
@@ -96,6 +126,7 @@ class OwnSettings(TypedDict, total=False):
             "include path",
             "texts",
             section="Files and data",
+            in_project="upload",
         ),
     ]
     exclude: Annotated[
@@ -105,6 +136,7 @@ class OwnSettings(TypedDict, total=False):
             "exclude path",
             "texts",
             section="Files and data",
+            in_project="free",
         ),
     ]
     env_file: Annotated[
@@ -114,15 +146,17 @@ class OwnSettings(TypedDict, total=False):
             "env-file file",
             "texts",
             section="Packages and variables",
+            in_project="env files",
         ),
     ]
     secrets: Annotated[
         Sequence[str] | Mapping[str, str],
         Setting(
-            "Variable of this shell or of an env file that the run gets, and that the job does not show.",
+            "Variable of this shell, of an env file or else of the team, which the job does not show.",
             "secret name",
             "texts",
             section="Packages and variables",
+            in_project="trusted",
         ),
     ]
     volumes: Annotated[
@@ -132,6 +166,7 @@ class OwnSettings(TypedDict, total=False):
             "volume name:/path",
             "texts",
             section="Files and data",
+            in_project="trusted",
         ),
     ]
     outputs: Annotated[
@@ -142,6 +177,7 @@ class OwnSettings(TypedDict, total=False):
             "texts",
             section="Files and data",
             not_for=("endpoint", "kept worker"),
+            in_project="download",
         ),
     ]
     scratch: Annotated[
@@ -152,6 +188,7 @@ class OwnSettings(TypedDict, total=False):
             "texts",
             section="Files and data",
             not_for=("endpoint",),
+            in_project="free",
         ),
     ]
     inputs: Annotated[
@@ -161,6 +198,7 @@ class OwnSettings(TypedDict, total=False):
             "input name:dir",
             "texts",
             section="Files and data",
+            in_project="trusted",
         ),
     ]
     publish: Annotated[
@@ -171,6 +209,7 @@ class OwnSettings(TypedDict, total=False):
             "texts",
             section="Files and data",
             not_for=("shell", "endpoint", "kept worker"),
+            in_project="trusted",
         ),
     ]
     checkpoint: Annotated[
@@ -180,6 +219,7 @@ class OwnSettings(TypedDict, total=False):
             "checkpoint directory",
             section="Checkpoints, failures and stops",
             not_for=("endpoint", "kept worker"),
+            in_project="free",
         ),
     ]
     resume: Annotated[
@@ -190,6 +230,7 @@ class OwnSettings(TypedDict, total=False):
             section="Checkpoints, failures and stops",
             not_for=("endpoint", "array", "kept worker"),
             array_advice="`orch job retry` or retry_failed() continues an array",
+            in_project="never",
         ),
     ]
     generation: Annotated[
@@ -199,6 +240,7 @@ class OwnSettings(TypedDict, total=False):
             "generation id",
             section="Checkpoints, failures and stops",
             not_for=("endpoint", "kept worker"),
+            in_project="never",
         ),
     ]
     retries: Annotated[
@@ -212,6 +254,7 @@ class OwnSettings(TypedDict, total=False):
             help_for={
                 "endpoint": "Number of times to restart a replica's program in place, before a new replica takes over."
             },
+            in_project="free",
         ),
     ]
     time_limit: Annotated[
@@ -222,6 +265,7 @@ class OwnSettings(TypedDict, total=False):
             section="Resources",
             not_for=("endpoint",),
             help_for={"shell": "End the shell after this duration. Default: 4h, or the namespace's, if shorter."},
+            in_project="free",
         ),
     ]
     disk: Annotated[
@@ -230,6 +274,7 @@ class OwnSettings(TypedDict, total=False):
             "The run's share of a node's disk when it runs low, such as 50GiB. Default: 300MiB.",
             "disk size",
             section="Resources",
+            in_project="free",
         ),
     ]
     nodes: Annotated[
@@ -241,13 +286,30 @@ class OwnSettings(TypedDict, total=False):
             section="Several nodes",
             not_for=("endpoint", "array", "kept worker"),
             array_advice=ONE_NODE,
+            in_project="free",
         ),
     ]
     gpu_model: Annotated[
-        str | None, Setting("Words of the GPUs' model or vendor, such as H100.", "gpu-model model", section="Resources")
+        str | None,
+        Setting(
+            "Words of the GPUs' model or vendor, such as H100; A100,H100 takes either.",
+            "gpu-model model",
+            section="Resources",
+            in_project="free",
+        ),
     ]
-    tpus: Annotated[int | None, Setting("TPU chips.", "tpus n", "integer", section="Resources")]
-    fpgas: Annotated[int | None, Setting("FPGAs.", "fpgas n", "integer", section="Resources")]
+    constraints: Annotated[
+        Sequence[str],
+        Setting(
+            "Hosts to choose or avoid, such as host=gpu-1,gpu-2 or host!=gpu-3 or meta.rack=r1.",
+            "constraint rule",
+            "texts",
+            section="Resources",
+            in_project="free",
+        ),
+    ]
+    tpus: Annotated[int | None, Setting("TPU chips.", "tpus n", "integer", section="Resources", in_project="free")]
+    fpgas: Annotated[int | None, Setting("FPGAs.", "fpgas n", "integer", section="Resources", in_project="free")]
     ray: Annotated[
         bool,
         Setting(
@@ -257,6 +319,7 @@ class OwnSettings(TypedDict, total=False):
             section="Several nodes",
             not_for=("endpoint", "array", "kept worker"),
             array_advice="the items would share a Ray cluster; start a run for each program",
+            in_project="free",
         ),
     ]
     ports: Annotated[
@@ -267,6 +330,7 @@ class OwnSettings(TypedDict, total=False):
             "texts",
             not_for=("endpoint", "array"),
             array_advice="a port leads to one program; start that program as a run of its own",
+            in_project="trusted",
         ),
     ]
     network: Annotated[
@@ -275,32 +339,43 @@ class OwnSettings(TypedDict, total=False):
             "host, or bridge for a network of the run's own: any port is free, and only declared ports are open.",
             "network mode",
             help_for={"endpoint": "bridge, the default, for a closed network of each replica's own, or host."},
+            in_project="trusted",
         ),
     ]
     cluster: Annotated[
-        "Cluster | None", Setting("Cluster to run on. Default: that of `orch.connect` or the environment.")
+        "Cluster | None",
+        Setting("Cluster to run on. Default: that of `orch.connect` or the environment.", in_project="never"),
     ]
 
 
 class TaskSettings(TaskFields, total=False):
     """Passed to `orch.Task`, for each worker or node."""
 
-    cpus: Annotated[float | None, Setting("CPUs: whole cores, or a fraction.", "cpus n", "number", section="Resources")]
+    cpus: Annotated[
+        float | None,
+        Setting("CPUs: whole cores, or a fraction.", "cpus n", "number", section="Resources", in_project="free"),
+    ]
     cpu: Annotated[
         int | None,
-        Setting("CPU share in MHz. Default without `cpus` and `cores`: 500, or the GPUs' share of the host."),
+        Setting(
+            "CPU share in MHz. Default without `cpus` and `cores`: 500, or the GPUs' share of the host.",
+            in_project="free",
+        ),
     ]
-    cores: Annotated[int | None, Setting("Whole cores to reserve.")]
+    cores: Annotated[int | None, Setting("Whole cores to reserve.", in_project="free")]
     memory: Annotated[
         int | str | None,
         Setting(
             "Memory, such as 8GiB. Default: 1GiB, 4GiB with -ray, or the GPUs' share of the host.",
             "memory size",
             section="Resources",
+            in_project="free",
         ),
     ]
-    memory_max: Annotated[int | str | None, Setting("Memory limit, if the cluster allows oversubscription.")]
-    devices: Annotated["Sequence[Device]", Setting("Devices to reserve.")]
+    memory_max: Annotated[
+        int | str | None, Setting("Memory limit, if the cluster allows oversubscription.", in_project="free")
+    ]
+    devices: Annotated["Sequence[Device]", Setting("Devices to reserve.", in_project="never")]
 
 
 class RunSettings(OwnSettings, JobFields, TaskSettings, total=False):
@@ -316,6 +391,7 @@ class ArraySettings(TypedDict, total=False):
             "Run once for each index in $ORCH_ARRAY_INDEX, such as 0-99, 1,3,7 or 0-99:10.",
             "array range",
             section="Arrays",
+            in_project="free",
         ),
     ]
     each: Annotated[
@@ -324,6 +400,7 @@ class ArraySettings(TypedDict, total=False):
             "Run once for each line of a file, or record of a .csv or .tsv file, which is in $ORCH_ARRAY_LINE.",
             "each file",
             section="Arrays",
+            in_project="upload",
         ),
     ]
     max_parallel: Annotated[
@@ -333,11 +410,17 @@ class ArraySettings(TypedDict, total=False):
             "max-parallel n",
             "integer",
             section="Arrays",
+            in_project="free",
         ),
     ]
     timeout: Annotated[
         float | Duration | None,
-        Setting("Longest time for one attempt of an item, such as 10m.", "timeout duration", section="Arrays"),
+        Setting(
+            "Longest time for one attempt of an item, such as 10m.",
+            "timeout duration",
+            section="Arrays",
+            in_project="free",
+        ),
     ]
     item_directories: Annotated[
         bool,
@@ -346,6 +429,7 @@ class ArraySettings(TypedDict, total=False):
             "item-directories",
             "switch",
             section="Arrays",
+            in_project="free",
         ),
     ]
     reuse: Annotated[
@@ -355,6 +439,7 @@ class ArraySettings(TypedDict, total=False):
             "reuse",
             "switch",
             section="Arrays",
+            in_project="free",
         ),
     ]
 
@@ -368,6 +453,7 @@ class ProgramSettings(RunSettings, ArraySettings, total=False):
             "Directory above the current one to upload, such as `..`. The program starts where you are.",
             "root dir",
             section="Files and data",
+            in_project="upload",
         ),
     ]
     slurm_ignore: Annotated[
@@ -376,6 +462,7 @@ class ProgramSettings(RunSettings, ArraySettings, total=False):
             "Directive or command that a Slurm script runs without, such as exclusive or module; all: read no #SBATCH.",
             "slurm-ignore name",
             "texts",
+            in_project="never",
         ),
     ]
 
@@ -385,15 +472,22 @@ class CallSettings(RunSettings, total=False):
 
     globals: Annotated[
         str | Mapping[str, str] | None,
-        Setting("Whose values calls see in your modules' globals: `caller`, `node`, or a side for each name."),
+        Setting(
+            "Whose values calls see in your modules' globals: `caller`, `node`, or a side for each name.",
+            in_project="trusted",
+        ),
     ]
-    reuse: Annotated[bool | None, Setting("Keep a worker's process between calls, as `setup` does.")]
+    reuse: Annotated[bool | None, Setting("Keep a worker's process between calls, as `setup` does.", in_project="free")]
     keep_warm: Annotated[
         float | Duration | None,
-        Setting("Let `submit` use one worker, which stays for this long after its last call; a number is in seconds."),
+        Setting(
+            "Let `submit` use one worker, which stays for this long after its last call; a number is in seconds.",
+            in_project="free",
+        ),
     ]
     timeout: Annotated[
-        float | Duration | None, Setting("Longest time for one attempt of a call; a number is in seconds.")
+        float | Duration | None,
+        Setting("Longest time for one attempt of a call; a number is in seconds.", in_project="free"),
     ]
 
 
@@ -402,7 +496,9 @@ class FunctionSettings(CallSettings, total=False):
 
     setup: Annotated[
         Callable[[], Any] | None,
-        Setting("Called once by each worker. A value other than None is each call's first argument."),
+        Setting(
+            "Called once by each worker. A value other than None is each call's first argument.", in_project="never"
+        ),
     ]
 
 

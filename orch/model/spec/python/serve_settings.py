@@ -12,11 +12,15 @@ class EndpointSettings(EndpointFields, total=False):
 
     replicas: Annotated[
         int | str | tuple[int, int] | None,
-        Setting("Number of replicas, or a range such as 0..8. Default: 1.", "replicas range"),
+        Setting("Number of replicas, or a range such as 0..8. Default: 1.", "replicas range", in_project="free"),
     ]
     drain_timeout: Annotated[
         Duration | None,
-        Setting("How long a replica that stops may finish its requests. Default: 1h.", "drain-timeout duration"),
+        Setting(
+            "How long a replica that stops may finish its requests. Default: 1h.",
+            "drain-timeout duration",
+            in_project="free",
+        ),
     ]
 
 

@@ -46,6 +46,15 @@ def read_env_files(paths: Sequence[Path], given: Mapping[str, str], shell: Mappi
     return {name: value for name, value in values.items() if value is not None}
 
 
+def shell_names(path: Path, shell: Mapping[str, str]) -> list[str]:
+    """The variables of the shell that the file sets or refers to, whose values a run would get. Raises: BadRequest."""
+    names = set()
+    for name, value in _assignments(path):
+        names.add(name)
+        names.update(atom.name for atom in parse_variables(value or "") if isinstance(atom, Variable))
+    return sorted(name for name in names if name in shell and name not in OWN_NAMES)
+
+
 def nearby_variables(directories: Collection[Path]) -> list[dict[str, str]]:
     """The variables of each dotenv file in these directories, and of each `.env` above, where python-dotenv looks."""
     paths = {path for directory in directories for pattern in (".env*", "*.env") for path in directory.glob(pattern)}

@@ -34,6 +34,7 @@ _LIST_EXAMPLES: Final = {
     "scratch": "tmp/",
     "inputs": "corpus:data",
     "publish": "model:out",
+    "constraints": "host!=gpu-3",
     "extras": "cuda",
     "groups": "train",
     "include": "data/",

@@ -21,9 +21,11 @@ from orch.model.spec.python.day_durations import in_hours
 from orch.model.spec.python.field_settings import JobFields
 from orch.model.spec.python.run_settings import RunSettings, TaskSettings
 from orch.sdk.client.sync_client import Client
+from orch.sdk.connection import current_connection
 from orch.sdk.launch.pins.run_environment import RunEnvironment
 from orch.sdk.launch.settings import run_inputs
 from orch.sdk.launch.settings.run_checks import check_settings
+from orch.sdk.launch.settings.run_constraints import constraint_blocks
 from orch.sdk.launch.settings.run_data_settings import DataSettings
 from orch.sdk.launch.settings.run_devices import device_settings
 from orch.sdk.launch.settings.run_inputs import Volume, declared_name, output_name
@@ -36,6 +38,7 @@ from orch.sdk.launch.settings.run_variables import (
     with_indexes_of_script,
 )
 from orch.sdk.launch.settings.secret_arguments import withhold_arguments, withhold_requirements
+from orch.sdk.launch.settings.team_secrets import team_secret
 from orch.sdk.launch.uploads import git_state, upload
 from orch.sdk.launch.uploads.git_directory import git_directory
 from orch.sdk.launch.uploads.libraries import SAVING, saving_package
@@ -126,7 +129,11 @@ class RunOptions:
     @functools.cached_property
     def variables(self) -> RunVariables:
         """Read at the submission, and only once, because an env file may be a pipe. Raises: BadRequest."""
-        return variables_of(self.settings, self.root, os.environ)
+        return variables_of(self.settings, self.root, os.environ, self._team_secret)
+
+    def _team_secret(self, name: str) -> str:
+        client = (self.settings.get("cluster") or current_connection()).client
+        return team_secret(client, self.job.get("namespace") or client.namespace or "default", name)
 
     @property
     def _data(self) -> DataSettings:
@@ -207,6 +214,7 @@ class RunOptions:
         for name, blocks in (
             ("secret", [secret] if variables.secrets else []),
             ("volume_mount", mounts),
+            ("constraint", constraint_blocks(self.settings.get("constraints", ()))),
         ):
             given = settings.get(name) or ()
             settings[name] = [*blocks, *([given] if isinstance(given, Mapping) else given)] or None

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -75,8 +75,13 @@ def _size(name: str, value: str) -> int:
         raise BadRequest(f"the value of {name} is not UTF-8: encode the value, such as in base64") from None
 
 
-def variables_of(settings: RunSettings, root: Path, shell: Mapping[str, str]) -> RunVariables:
-    """`secrets` overrides `env`, which overrides the files. Raises: BadRequest."""
+def variables_of(
+    settings: RunSettings, root: Path, shell: Mapping[str, str], of_team: Callable[[str], str] | None = None
+) -> RunVariables:
+    """`secrets` overrides `env`, which overrides the files. `of_team` gives a secret that is not set here.
+
+    Raises: BadRequest.
+    """
     env, listed = settings.get("env") or {}, settings.get("secrets", ())
     named = dict(listed) if isinstance(listed, Mapping) else dict.fromkeys(listed)
     named = {name: None for name, value in env.items() if value is None} | named
@@ -89,9 +94,12 @@ def variables_of(settings: RunSettings, root: Path, shell: Mapping[str, str]) ->
     for name in named:
         if name in secrets or name in from_files:
             continue
-        if name not in shell or name in listed:
+        if name in listed and of_team is not None:
+            secrets[name] = of_team(name)
+        elif name not in shell or name in listed:
             raise BadRequest(f"{name} is not set here: export {name}, or add it to an env file, and try again")
-        secrets[name] = ""
+        else:
+            secrets[name] = ""
     secrets = {name: value for name, value in from_files.items() if name not in public} | secrets
     secrets |= local_indexes.of_settings(settings, root, shell, {*public, *secrets})
     plain = {name: value for name, value in secrets.items() if not value or name in _READ_BY_NODE}
