@@ -150,7 +150,7 @@ def connect(
 
 def is_named() -> bool:
     """Whether the program or its environment has named a cluster."""
-    return bool(chosen or variable(os.environ, "ADDR"))
+    return bool(chosen or variable(os.environ, "ADDR") or os.environ.get("NOMAD_UNIX_ADDR"))
 
 
 def current() -> Cluster:

@@ -1,5 +1,7 @@
 """The SDK and the CLI inside real runs, which a member has submitted to a cluster with ACLs."""
 
+import pickle
+
 import pytest
 
 import orch
@@ -97,7 +99,7 @@ def test_a_call_makes_calls(member, cache):
     inner = orch.function(abs, **SMALL)
 
     def outer(number):
-        return inner.options(**SMALL).submit(number).result(60)
+        return inner.submit(number).result(60)
 
     assert orch.function(outer, cluster=member, **SMALL).submit(-3).result(120) == 3
 
@@ -131,6 +133,23 @@ def test_a_module_that_a_call_imports_starts_no_run(space, monkeypatch):
     with pytest.raises(BadRequest, match=r"search\.py:1 starts a run while a call imports"):
         exec(compile("function.submit(1)", "search.py", "exec"), {"__name__": "search", "function": function})
     assert function.submit(1).namespace == space.name
+
+
+def test_an_executor_of_a_module_that_a_call_imports_starts_no_run(space, monkeypatch):
+    monkeypatch.setenv(IN_CALL, "1")
+    with orch.Executor(cluster=space.cluster) as executor, pytest.raises(BadRequest, match="while a call imports"):
+        exec("executor.submit(abs, 1).result(30)", {"__name__": "search", "executor": executor})
+    assert not space.cluster.jobs()
+
+
+def test_settings_that_may_be_secret_do_not_travel_with_a_function(space):
+    function = orch.function(abs, cluster=space.cluster, memory=123, env={"KEY": "hunter2"})
+    pickled = pickle.dumps(function)
+    assert b"hunter2" not in pickled
+    with pytest.raises(RuntimeError, match=r"\.options\(env=\.\.\.\)"):
+        pickle.loads(pickled).submit(1)
+    job = pickle.loads(pickled).options(env={}, cluster=space.cluster).submit(1)
+    assert job.describe()["TaskGroups"][0]["Tasks"][0]["Resources"]["MemoryMB"] == 123
 
 
 def test_a_task_uses_its_socket_unless_it_names_a_cluster():

@@ -92,7 +92,7 @@ def main():
     cases = {
         "imports": imports, "pickles": functools.partial(pickles, Point(4)), "async": sleeps, "fails": fails,
         "fork": functools.partial(pools, "fork"), "spawn": functools.partial(pools, "spawn"),
-        "nested": lambda: double.map([Point(1)]), "classes": lambda: (double(Point(1)), Colour.RED),
+        "nested": lambda: double.submit(Point(1)).result(60).x, "classes": lambda: (double(Point(1)), Colour.RED),
     }
     runs = [
         remote(lambda case: case()).map(cases.values(), max_parallel=1),
@@ -146,7 +146,10 @@ def test_each_call_has_its_own_numbers_also_if_a_module_sets_a_seed(found):
 def test_a_coroutine_is_awaited_and_errors_are_clear(found):
     assert found["async"] == "awaited"
     assert 'main.py", line' in found["fails"] and "# the source line" in found["fails"]
-    assert "map() cannot start a run from inside a call" in found["nested"]
+
+
+def test_a_call_submits_a_decorated_function_of_the_main_module(found):
+    assert found["nested"] == 2
 
 
 @pytest.mark.extended
@@ -158,10 +161,7 @@ import json, pathlib, pickle, sys, orch
 @orch.function(cpu=100, memory="400MiB", working_dir=".", env={"PYTHONPATH": "${NOMAD_TASK_DIR}/code/site"})
 def work(_):
     from . import beside
-    try:
-        beside.twice.submit(1)
-    except Exception as error:
-        nested = str(error)[:27]
+    nested = beside.twice.submit(1).result(60)
     data = pathlib.Path(__file__).parents[1].joinpath("data.txt").read_text()
     return pickle.loads(pickle.dumps(beside.twice))(2), data, hasattr(orch, "__path__"), nested
 """
@@ -171,7 +171,7 @@ def work(_):
     files = {"__init__": "", "work": work, "__main__": main, "script": script, "beside": beside}
     write(tmp_path, {"data.txt": "data", **{f"tool/{name}.py": text for name, text in files.items()}})
     for module in ("tool", "tool.script"):
-        assert output(running, tmp_path, "-m", module) == [[4, "data", True, "submit() cannot start a run"]] * 2
+        assert output(running, tmp_path, "-m", module) == [[4, "data", True, 2]] * 2
 
 
 @pytest.mark.extended

@@ -42,7 +42,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             if is_decorated(named) and named.__wrapped__ is value:
                 return undecorated, (module, name)
             if is_decorated(value) and named is not value:
-                return LocalFunction, value.by_value()[1]
+                return (LocalFunction, *value.by_value()[1:])
             if kind is CACHED and (module == "__main__" or not is_named(value)):
                 return cached, (value.__wrapped__, value.cache_parameters())
         return super().reducer_override(value)
