@@ -45,6 +45,8 @@ class JobStates:
         """The allocations whose tasks have finished their work before anything stopped them."""
         self._ends: dict[int, _End] = {}
         """By the job's create index."""
+        self._done_by_workers: set[int] = set()
+        """The create indexes of the maps and arrays whose last version with workers has succeeded."""
         self._started: dict[int, Job] = {}
         """Each job's last version that was not stopped, by the job's create index."""
 
@@ -83,6 +85,8 @@ class JobStates:
         if job.type in (BATCH, SYSBATCH) and not job.is_template and (job.stop or job.status == DEAD):
             return self._end_of_batch(job, allocs)
         self._ends.pop(job.create_index, None)
+        if _count(job):
+            self._done_by_workers.discard(job.create_index)
         if job.stop:
             return {State.STOPPED}
         if job.is_periodic:
@@ -97,9 +101,12 @@ class JobStates:
         key, alloc_ids = job.create_index, frozenset(alloc.id for alloc in own)
         is_done = self._is_done(started, own)
         if not job.stop and key not in self._ends:
-            has_no_workers = has_items(job) and not _count(job)
             ended = State.SUCCEEDED if is_done else State.FAILED
-            self._ends[key] = _End(State.STOPPED if has_no_workers else ended, alloc_ids)
+            if has_items(job) and not _count(job):
+                ended = State.SUCCEEDED if key in self._done_by_workers else State.STOPPED
+            elif has_items(job) and is_done:
+                self._done_by_workers.add(key)
+            self._ends[key] = _End(ended, alloc_ids)
         end = self._ends.get(key)
         if end is not None and job.type == SYSBATCH and not end.alloc_ids:  # no count says what is missing
             return {State.FAILED, State.UNKNOWN}

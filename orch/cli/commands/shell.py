@@ -19,6 +19,7 @@ from orch.cli.runs.run_flags import common_flags, settings_of, show_as_flags
 from orch.cli.websocket import WebSocket
 from orch.model.allocs.termination import TIMED_OUT, Reason
 from orch.model.errors import OrchError
+from orch.model.jobs.state import State
 from orch.model.lang.durations import parse_duration
 from orch.sdk.client import api
 from orch.sdk.client.request import at
@@ -138,12 +139,12 @@ def _end(call: Call, job: JobHandle) -> str:
     For its user the shell has simply ended, so the runs that were started in the shell keep running.
     """
     try:
-        outcome = job.outcome()
-        if outcome["Status"] == "unfinished":
+        state = job.state()
+        if state["Reason"] is None:
             call.send(api.delete_job(job.id, namespace=job.namespace or None, keep_children=True))
-        elif outcome["Status"] != "complete":
-            call.warn(f"Job {job.id} has ended: {outcome['Message']}")
+        elif state["State"] != State.SUCCEEDED:
+            call.warn(f"Job {job.id} has ended: {state['Cause'] or state['State']}")
     except OrchError as error:
         call.warn(f"Job {job.id} may still run: {error}")
         return ""
-    return str(outcome["Reason"])
+    return str(state["Reason"])
