@@ -4,9 +4,11 @@ import pytest
 
 from orch.core.job_state import condition
 from orch.core.state.workloads import outcome
+from orch.formats.state.replay import rules_at
 from orch.model.jobs.state import State
 from orch.sim.planted import Mutant, always, instead
-from tests.guarantees.states import KINDS, violation_of
+from tests.guarantees.states import KINDS, StateWorld, violation_of
+from tests.support.checker.actions import play
 
 MUTANTS = (
     Mutant("a stop changes a job's end", condition, "shown_outcome", instead(outcome.job_outcome)),
@@ -21,6 +23,17 @@ BATCH_SEEDS = [seed for seed in range(20 * len(KINDS)) if list(KINDS.values())[s
 @pytest.mark.parametrize("seed", range(len(KINDS)), ids=list(KINDS))
 def test_each_write_leaves_the_models_state(seed):
     assert violation_of(seed) == ""
+
+
+def test_garbage_collection_keeps_the_success_of_a_map_that_was_scaled_to_zero():
+    world = play(StateWorld(KINDS["map"]), "tick", "finish a[1]", "crash a[0]", "tick", "scale 0", "collect")
+    assert outcome.job_outcome(world.state, world.job).status == "complete"
+
+
+def test_scaling_a_stopped_job_to_zero_does_not_make_it_succeed():
+    world = play(StateWorld(KINDS["batch"]), "tick", "submit nowhere", "halt", "scale 0", "tick")
+    assert outcome.job_outcome(world.state, world.job).status == "stopped"
+    assert rules_at(6)[outcome.last_started_version](world.job, world.state) is world.job
 
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)

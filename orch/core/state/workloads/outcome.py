@@ -64,7 +64,8 @@ def job_outcome(view: Snapshot, job: Job) -> Outcome:
     if job.status == DEAD and has_items(job) and have_all_items_ended(workers := _allocs_of_run(view, job)):
         return _outcome_after_items(job, failure_after_items(workers))
     slots = standing_allocs(view, job)
-    missing = _missing(view, job, len(slots)) and not (slots and view.rule(may_leave_slots_empty)(job))
+    wanted = view.rule(last_started_version)(job, view)
+    missing = _missing(view, wanted, len(slots)) and not (slots and view.rule(may_leave_slots_empty)(job))
     is_batch = job.type in (BATCH, SYSBATCH) and not job.is_template
     if is_batch and job.status == DEAD and hold is None and not missing and all(map(_has_succeeded, slots)):
         return Outcome(status=COMPLETE, reason=Reason.SUCCESS, message="all allocations have succeeded")
@@ -101,9 +102,8 @@ def shown_outcome(view: Snapshot, job: Job) -> Outcome:
     The state store acts on `job_outcome`, for which a stop also ends a failure.
     """
     if job.stop and job.type in (BATCH, SYSBATCH) and not job.is_template:
-        started = (version for version in view.job_versions(job.namespace, job.id) if not version.stop)
-        last = max(started, key=attrgetter("version"), default=None)
-        if last is not None and last.status == DEAD:  # a stored version keeps its last status
+        last = last_started_version(job, view)
+        if not last.stop and last.status == DEAD:  # a stored version keeps its last status
             return job_outcome(view, last)
     return job_outcome(view, job)
 
@@ -116,6 +116,15 @@ def cause_of_outcome(view: Snapshot, outcome: Outcome, *, with_exception: bool =
     if culprit is None:
         return outcome.message
     return describe_end(culprit, outcome.failures[0].termination, with_exception=with_exception)
+
+
+def last_started_version(job: Job, view: Snapshot) -> Job:
+    """The version whose counts the job had to fill. Scaling a stopped job down finishes none of its work."""
+    if not job.stop:
+        return job
+    earlier = (version for version in view.job_versions(job.namespace, job.id) if version.version < job.version)
+    started = (version for version in earlier if not version.stop)
+    return max(started, key=attrgetter("version"), default=job)
 
 
 def may_leave_slots_empty(job: Job) -> bool:
