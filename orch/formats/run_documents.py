@@ -12,7 +12,7 @@ from orch.model.spec.canonicalize import canonicalize
 from orch.model.spec.faults import Faults, describe
 from orch.model.spec.intake.server import to_job
 from orch.model.spec.read_json import read_job
-from orch.model.spec.validate.run import check_run
+from orch.model.spec.validate.run import NEEDS_RELEASE, check_run
 
 Json = dict[str, Any]
 
@@ -31,6 +31,8 @@ def with_keys(document: Json) -> Json:
     found = Faults()
     job = to_job(canonicalize(read_job(document, into=found)))
     check_run(job, into=found)
+    if job.is_periodic and job.run is not None and job.run.release:  # the old form has no release
+        found.add(NEEDS_RELEASE, "Orch.Run")
     if faults := found.freeze():
         raise UserError(describe(faults))
     older = {key: value for key, value in document.items() if key.lower() != "meta"}

@@ -25,6 +25,8 @@ CANCELLED_RANGES_LEVEL: Final = 7
 """From this level on, a call log has one record for a range of cancelled items."""
 POOL_LEVEL: Final = 7
 """From this level on, a pool's calls are submitted and claimed in batches, and its workers follow its calls."""
+MEMBER_WEBHOOKS_LEVEL: Final = 7
+"""From this level on, every server tells a member's own webhook of the end of that member's runs."""
 CHILDREN_LEVEL: Final = 7
 """From this level on, the servers store a run's owner and the runs above a job."""
 ADDED: Final[frozenset[str]] = frozenset(

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Unpack
+from typing import Any, Unpack, cast
 
 from orch.model.errors import BadRequest, Conflict, Forbidden, JobFileError, OrchError, SystemFailure
 from orch.model.run_data.names import variable_path
 from orch.model.spec.python import builders
-from orch.model.spec.python.run_settings import ProgramSettings
+from orch.model.spec.python.run_settings import ProgramSettings, RunSettings
 from orch.sdk.client import api, run_data
 from orch.sdk.client.sync_client import Client
 from orch.sdk.connection import current_connection
@@ -89,14 +89,15 @@ def submit_run(run: PreparedRun) -> JobHandle:
         handle = register(client, document)[0]
     except (OrchError, KeyboardInterrupt) as error:
         if not is_sent or not isinstance(error, SystemFailure | KeyboardInterrupt):  # or the job may yet be registered
-            _discard(client, job, release, has_secrets=bool(secrets))
+            discard(client, job, release, has_secrets=bool(secrets))
         raise
     for line in submission_lines(client, document, job[0]):
         logging.getLogger("orch.sdk").warning("%s", line)
     return handle
 
 
-def _discard(client: Client, job: tuple[str, str], release: str, *, has_secrets: bool) -> None:
+def discard(client: Client, job: tuple[str, str], release: str, *, has_secrets: bool) -> None:
+    """Delete what was stored for a run that will not start."""
     try:
         api.delete_blobs(namespace=job[0], job=job[1], release=release or None).send(client)
     except Conflict:  # the job was registered despite the error, and needs its secrets
@@ -145,13 +146,25 @@ def _program(
     """The options, the start of the plan, further files, and the directory in which the program starts, if needed."""
     settings, directory, is_whole = rooted(settings)
     run = arrays.prepare(settings, words)
-    options = RunOptions.in_current_directory(run.settings)
+    options = _options_of(run.settings)
     options.is_whole = is_whole
     options.kind = run.kind
     plan: Plan = {**run.plan, "slurm": slurm} if slurm else run.plan
     if not directory:
         return options, plan, run.files, ()
     return options, {**plan, "directory": directory}, run.files, (options.root / directory,)
+
+
+def _options_of(settings: Mapping[str, Any]) -> RunOptions:
+    """Raises: TypeError."""
+    others = cast(RunSettings, {name: value for name, value in settings.items() if name not in ("cron", "time_zone")})
+    if settings.get("cron") is not None:
+        from orch.sdk.launch.settings.schedule_options import ScheduleOptions  # most runs do without
+
+        return ScheduleOptions({"working_dir": Path.cwd(), **others}, settings["cron"], settings.get("time_zone"))
+    if settings.get("time_zone") is not None:
+        raise TypeError("time_zone applies only to a schedule, which needs cron")
+    return RunOptions.in_current_directory(others)
 
 
 def script_words(root: Path, script: str | Path, args: Sequence[str]) -> list[str]:

@@ -138,6 +138,7 @@ OBSERVED: Final = {
     "tests/core/acl/test_release_secrets.py::test_a_task_reads_only_the_variable_that_was_written_for_its_release": (
         "OrchRun.endpoint owns_secrets  OrchEndpointRun.release"
     ),
+    "tests/cli/runs/test_repeats.py::test_each_launch_has_the_newest_release_and_the_newest_input": "OrchRun.release",
     "tests/sdk/test_kept_files.py::test_a_run_keeps_all_but_its_scratch": "OrchRun.scratch",
     "tests/core/state/run_data/test_requests.py::test_new_version_from_an": "OrchRun.commit",
     "tests/cli/runs/test_run_on_terminal.py::test_a_program_runs_from_a_subdirectory": "OrchRun.directory",

@@ -185,6 +185,11 @@ NAMED: Final = {
         "run -profile, shell -profile, serve -profile -constraint"
     ),
     "sdk/launch/project/test_runs.py::test_a_secret_leaves_only_while_the_file_is_trusted": "trust -yes -revoke",
+    "cli/runs/test_repeats.py::test_the_flags_of_a_retry_replace_only_their_resources": (
+        "retry -detach -name -gpus -gpu-model -cpus -memory -disk -time-limit -constraint -node-pool -priority"
+    ),
+    "cli/runs/test_repeats.py::test_each_launch_has_the_newest_release_and_the_newest_input": "run -cron -time-zone",
+    "cli/runs/test_repeats.py::test_a_member_hears_only_of_their_own_runs": "webhook apply -mine, webhook delete -mine",
     "serving/test_settings.py::test_the_flags_of_runs_reach_the_job": (
         "serve -node-pool -priority -meta -notify -after -disk -cpus -memory -gpu-model -tpus -fpgas -rdma -image "
         "-volume -kill-signal -kill-timeout"

@@ -29,6 +29,7 @@ from orch.cli.runs.run_line import FLAGS, JOB_FLAGS, SHARED_FLAGS
 from orch.cli.runs.run_placement import announce, warn_if_unfit
 from orch.model.errors import Forbidden, OrchError
 from orch.model.jobs.state import OWN_FAILURE, State
+from orch.model.values import SECOND
 from orch.sdk.client import api
 from orch.task.pasting import shell_word
 
@@ -70,6 +71,8 @@ def run(call: Call) -> int:
 
     The #SBATCH lines of a Slurm script are defaults for the flags, and so is [tool.orch] in pyproject.toml.
 
+    With -cron and -name, the run is launched on a schedule instead, each time with this upload and these secrets.
+
     A job file is -, a URL, or a name that ends in .hcl, .nomad or .json.
 
     With -array or -each, the program runs once for each item. An item's output is printed when the item has finished,
@@ -83,7 +86,7 @@ def run(call: Call) -> int:
     if not line.has_separator:
         run_line.check_program(call.args)
     reject_late_flags(call, (*FLAGS, *SHARED_FLAGS, *COMMON))
-    with _interrupted_by_sigterm():
+    with interrupted_by_sigterm():
         return _run_program(call)
 
 
@@ -92,7 +95,9 @@ class _Terminated(KeyboardInterrupt):
 
 
 @contextmanager
-def _interrupted_by_sigterm() -> Iterator[None]:
+def interrupted_by_sigterm() -> Iterator[None]:
+    """Inside, SIGTERM acts as Ctrl-C does."""
+
     def interrupt(*_: object) -> None:
         raise _Terminated
 
@@ -145,19 +150,33 @@ def _run_program(call: Call) -> int:
     except TypeError as error:
         raise Failure(f"Error: {error}") from None
     call.client.region = job.client.region  # a resumed run starts in the region of its checkpoint
+    if call.has("cron"):
+        _report_schedule(call, job)
+        return 0
     if call.on("detach"):
         if not call.prints_data(lambda: record_of(call, job.id)):
             call.say(job.id)
         warn_if_unfit(call, job)
         return 0
     if not call.on("json"):
-        return _attach(call, job, settings, piped)
-    code = _attach(replace(call, stdout=call.stderr), job, settings, piped)
+        return attach(call, job, settings, piped)
+    code = attach(replace(call, stdout=call.stderr), job, settings, piped)
     call.prints_data(record_of(call, job.id))
     return code
 
 
-def _attach(call: Call, job: JobHandle, settings: ProgramSettings, piped: PipedInput | None) -> int:
+def _report_schedule(call: Call, job: JobHandle) -> None:
+    from orch.cli.display.render import moment
+    from orch.sdk.launch.settings.schedule_options import next_launch
+
+    if not call.prints_data(lambda: record_of(call, job.id)):
+        call.say(job.id)
+    launch = moment(next_launch(call.text("cron"), call.text("time-zone")) * SECOND)
+    forcing, stopping = (call.command_for(words, job.id) for words in ("job periodic force", "cancel"))
+    call.warn(f"The next launch is at {launch}. `{forcing}` launches a run now, and `{stopping}` ends the schedule")
+
+
+def attach(call: Call, job: JobHandle, settings: ProgramSettings, piped: PipedInput | None) -> int:
     """Follow a run to its end, and return its exit code. An array has no `piped` input."""
     try:
         with ExitStack() as stack:

@@ -26,7 +26,7 @@ def trust(call: Call) -> None:
 
     project = next(filter(None, map(table.read, defaults.candidates(Path.cwd().resolve()))), None)
     if project is None:
-        raise Failure(f"No {defaults.FILE_NAME} here or above has a table [tool.orch]")
+        raise Failure("No pyproject.toml here or above has a table [tool.orch]")
     try:
         if call.on("revoke"):
             allowed.revoke(project.path)

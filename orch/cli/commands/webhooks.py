@@ -2,35 +2,46 @@
 
 from __future__ import annotations
 
-from typing import Literal
+from typing import Final, Literal
 
-from orch.cli.command import JSON, TEMPLATE, Call, command, option
+from orch.cli.command import JSON, TEMPLATE, Call, command, option, switch
 from orch.cli.display.render import table
 from orch.cli.failure import Failure
 from orch.cli.files.hcl_file import read_text
 from orch.sdk.client import api
 
+MINE: Final = switch("mine", "In place of a name: your own webhook, which is told when one of your runs ends.")
+
+
+def _name(call: Call) -> str:
+    """Empty for the member's own webhook. Raises: Failure."""
+    name = call.args[0] if call.args else ""
+    if bool(name) == call.on("mine"):
+        raise call.usage_error("Pass either the webhook's name or -mine")
+    return name
+
 
 @command(
-    "[options] <name>",
+    "[options] <name> | -mine",
+    MINE,
     option("url", "Address that receives the notifications. Required for a new webhook.", value="url"),
     option("format", "json, which is the default, or slack.", value="format"),
     option("secret-file", "File with the signing secret. Default: generate a secret for a new webhook.", value="path"),
-    takes=(1, 1),
+    takes=(0, 1),
 )
 def apply(call: Call) -> None:
     """Create or change a webhook of a namespace.
 
     Jobs name the webhook in `notify`. Options that are left out keep their values.
     """
-    name, file = call.args[0], call.text("secret-file")
+    name, file = _name(call), call.text("secret-file")
     secret = read_text(file).strip() if file else ""
     if file and not secret:
         raise Failure(f"Error: {file} is empty")
     with call.trying("Error: cannot apply the webhook"):
         settings = {"URL": call.text("url"), "Format": call.text("format"), "Secret": secret}
-        response = call.send(api.put_webhook(name, settings))
-    call.say(f'Applied webhook "{name}"')
+        response = call.send(api.put_webhook(name, settings) if name else api.put_own_webhook(settings))
+    call.say(f'Applied webhook "{name}"' if name else "Applied your webhook, which is told when a run of yours ends")
     if "Secret" in response:
         call.say(f"Signing secret, shown only now: {response['Secret']}")
 
@@ -51,9 +62,10 @@ def list_all(call: Call) -> None:
             call.say(f'\nThe last delivery to "{one["Name"]}" failed: {one["LastError"]}')
 
 
-@command("[options] <name>", takes=(1, 1))
+@command("[options] <name> | -mine", MINE, takes=(0, 1))
 def delete(call: Call) -> None:
     """Delete a webhook, with the notifications that wait for it."""
+    name = _name(call)
     with call.trying("Error: cannot delete the webhook"):
-        call.send(api.delete_webhook(call.args[0]))
-    call.say(f'Deleted webhook "{call.args[0]}"')
+        call.send(api.delete_webhook(name) if name else api.delete_own_webhook())
+    call.say(f'Deleted webhook "{name}"' if name else "Deleted your webhook")

@@ -54,6 +54,9 @@ def job_table(call: Call, jobs: Sequence[ListedJob]) -> str:
         "GPUs": lambda job: f"{job.gpus:g}" if job.gpus else "",
         "Submitted": lambda job: age(job.submit_time),
     }
+    if any(job.schedule for job in jobs):
+        columns["Schedule"] = lambda job: job.schedule
+        columns["Next"] = lambda job: age(job.next_launch)
     if not call.is_terminal and any(job.parent_runs for job in jobs):
         columns["Parent"] = lambda job: job.parent_runs[-1] if job.parent_runs else ""
     columns["Command"] = _command

@@ -38,7 +38,7 @@ def start_with_streams(
     call: Call, start: Callable[..., JobHandle], settings: RunSettings
 ) -> tuple[JobHandle, PipedInput]:
     """Start a run that gets this command's input, and whose node keeps the whole of a redirected output."""
-    is_attached = not call.on("detach")
+    is_attached = not (call.on("detach") or call.has("cron"))
     is_redirected = is_attached and not call.stdout.isatty()
     with ExitStack() as stack:
         try:

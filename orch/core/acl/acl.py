@@ -23,6 +23,8 @@ class Workload(NamedTuple):
     task: str = ""
     release_path: str = ""
     """The variable with the secrets of the task's own release."""
+    launch: str = ""
+    """The job's own ID, if the job is a launch of a scheduled run. `job` is then the schedule."""
 
     @property
     def own_paths(self) -> tuple[str, ...]:

@@ -16,7 +16,7 @@ from orch.core.state.snapshot import Snapshot
 from orch.model.errors import Forbidden, UserError
 from orch.model.jobs.job import Job
 from orch.model.options.server import ACL_ENABLED
-from orch.model.run_data.names import release_of, variable_path
+from orch.model.run_data.names import release_of, secrets_path
 from orch.model.runs.kinds import owns_secrets
 from orch.model.tenants.security import OWNER_ACCESSOR, ACLPolicy, ACLToken
 
@@ -101,8 +101,11 @@ def principal_of_claims(state: Snapshot, claims: Mapping[str, object]) -> Princi
     job = state.job_of(alloc)
     parent = job.parent_id if job is not None and job.parent_id else alloc.job_id
     own = Workload(alloc.namespace, parent, alloc.task_group, str(claims.get("nomad_task", "")))
-    if job is not None and owns_secrets(job) and (release := release_of(job)):
-        own = own._replace(release_path=variable_path(job.id, release))
+    if job is not None and job.run is not None:
+        if owns_secrets(job) and (job.run.release or release_of(job)):
+            own = own._replace(release_path=secrets_path(job))
+        if job.parent_id:
+            own = own._replace(launch=job.id)
     return Principal(_merged(tuple(map(_source, workload_policies(state, own))), own), alloc_id=alloc.id)
 
 

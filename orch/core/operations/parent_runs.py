@@ -10,7 +10,7 @@ from orch.model.errors import BadRequest, Forbidden
 from orch.model.jobs.job import DEAD, Job
 from orch.model.levels import CHILDREN_LEVEL
 from orch.model.record import Record
-from orch.model.runs.kinds import has_result
+from orch.model.runs.kinds import has_result, is_schedule
 from orch.reconcile.updates import tasks_updated
 
 
@@ -72,6 +72,8 @@ def _parent_runs(job: Job, parent: Job | None) -> tuple[str, ...]:
 
 def _owner_accessor(job: Job, existing: Job | None, submitter: str) -> str:
     """Whoever starts the tasks owns them. An operator's update in place must not give them the operator's rights."""
+    if is_schedule(job):  # for its launches
+        return submitter
     if not has_result(job):
         return ""
     if existing is None or existing.status == DEAD or existing.stop:

@@ -13,6 +13,7 @@ from orch.model.command import WebhookDelete, WebhookUpsert
 from orch.model.errors import BadRequest
 from orch.model.jobs.job import Job
 from orch.model.jobs.webhook import FORMATS, NAME, WEBHOOKS, Webhook, subscriptions
+from orch.model.levels import FINALIZE, MEMBER_WEBHOOKS_LEVEL
 from orch.model.responses.write_responses import WebhookResponse, WriteResponse
 
 MAX_URL: Final = 2048
@@ -30,15 +31,18 @@ class UpsertWebhook(Operation[WebhookResponse]):
     url: str = ""
     format: str = ""
     secret: str = ""
+    is_of_member: bool = False
 
     def decide(self, snapshot: Snapshot, context: Context) -> Decision[WebhookResponse]:
         namespace, name = self.namespace, self.name
-        if not NAME.fullmatch(name):
+        if self.is_of_member and snapshot.level < MEMBER_WEBHOOKS_LEVEL:
+            raise BadRequest(f"a member's webhook needs feature level {MEMBER_WEBHOOKS_LEVEL}: see `{FINALIZE}`")
+        if not self.is_of_member and not NAME.fullmatch(name):
             raise BadRequest("a webhook's name has up to 64 letters, digits, dashes and underscores")
         if snapshot.namespace(namespace) is None:
             raise BadRequest(f'namespace "{namespace}" not found: see `orch namespace list`')
         known = snapshot.rows(WEBHOOKS).get((namespace, name))
-        if known is None and len(_names(snapshot, namespace)) >= MAX_WEBHOOKS:
+        if known is None and not self.is_of_member and len(_names(snapshot, namespace)) >= MAX_WEBHOOKS:
             raise BadRequest(f'namespace "{namespace}" has {MAX_WEBHOOKS} webhooks, which is the limit')
         base = known or Webhook(namespace=namespace, name=name, secret=self.new_secret)
         hook = Webhook(
@@ -102,4 +106,5 @@ def check_webhooks(snapshot: Snapshot, job: Job) -> None:
 
 
 def _names(snapshot: Snapshot, namespace: str) -> list[str]:
-    return [name for space, name in snapshot.rows(WEBHOOKS) if space == namespace]
+    """Without the members' own webhooks, of which each member has one."""
+    return [name for space, name in snapshot.rows(WEBHOOKS) if space == namespace and NAME.fullmatch(name)]

@@ -21,7 +21,16 @@ from orch.model.command import DegradedJobsUpdate, NotificationsSettle, WebhookD
 from orch.model.errors import NotFound
 from orch.model.jobs.job import DEAD, Job
 from orch.model.jobs.job_history import JobHistory
-from orch.model.jobs.webhook import MAX_BACKLOG, MAX_CAUSE, MAX_MESSAGE, MAX_RECENT, Notification, webhooks_for
+from orch.model.jobs.webhook import (
+    MAX_BACKLOG,
+    MAX_CAUSE,
+    MAX_MESSAGE,
+    MAX_RECENT,
+    WEBHOOKS,
+    Notification,
+    owners_webhook,
+    webhooks_for,
+)
 from orch.model.values import SECOND
 from orch.task.pasting import job_command
 
@@ -114,7 +123,9 @@ def result_notice(row: JobHistory, event: str, reason: str, message: str) -> Not
 def _finished(view: Snapshot, changes: Sequence[Change]) -> Iterator[tuple[Job, Notification]]:
     for key, before in {one.key: one.before for one in reversed(changes)}.items():
         job = view.job(*key)
-        if job is None or job.status != DEAD or job.orch is None or not job.orch.notify or job.stop:
+        if job is None or job.status != DEAD or job.orch is None or job.stop:
+            continue
+        if not job.orch.notify and (job.namespace, owners_webhook(job)) not in view.rows(WEBHOOKS):
             continue
         is_new = before is None or before.status != DEAD or before.version != job.version
         if is_new and (outcome := job_outcome(view, job)).status in (FAILED, COMPLETE):
@@ -144,8 +155,11 @@ def _notice(job: Job, event: str, reason: str, message: str) -> Notification:
 
 def _enqueue(job: Job, notice: Notification, time: int, view: Snapshot, *, into: Tables) -> None:
     """A later evaluation makes a finished job pending and then dead again, so a finish is identified by its run."""
-    occasion = _run_of(view, job) if notice.event in (FAILED, COMPLETE) else view.index
-    _tell(webhooks_for(job, notice.event), notice, occasion, time, view, into=into)
+    names = webhooks_for(job, notice.event)
+    if notice.event in (FAILED, COMPLETE):
+        _tell([*names, owners_webhook(job)], notice, _run_of(view, job), time, view, into=into)
+    else:
+        _tell(names, notice, view.index, time, view, into=into)
 
 
 def _tell(

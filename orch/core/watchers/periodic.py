@@ -11,7 +11,7 @@ A clock jump or a long pause of the leader also results in one launch for all mi
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import Final, final
+from typing import final
 
 from msgspec.structs import replace
 
@@ -22,13 +22,12 @@ from orch.model.errors import Conflict, NotFound, UserError
 from orch.model.jobs.job import DEAD, Job
 from orch.model.jobs.schedule import next_launch
 from orch.model.lang.cron import BadCron
+from orch.model.run_data.names import LAUNCH_SUFFIX
 from orch.model.scheduling import evaluation as evals
 from orch.model.scheduling.evaluation import Evaluation
 from orch.model.spec.intake.policy import admitted
 from orch.model.util.timer_heap import TimerHeap
 from orch.model.values import SECOND
-
-LAUNCH_SUFFIX: Final = "/periodic-"
 
 JobKey = tuple[str, str]
 

@@ -85,6 +85,7 @@ class Run(RunBlock):
     commit: str = about("Git commit of the upload, with `-dirty` if tracked files differ from that commit.")
     directory: str = about("Subdirectory of the upload in which the program starts.")
     scratch: Items[str] = about("Paths in the task directory whose files are not stored, such as `local/code/tmp`.")
+    release: str = about("In a periodic job and its launches: ID of the upload and of the secrets.")
     owns_secrets: bool = about("The variable with the secrets belongs to this run or release, and is deleted with it.")
     whole_output: bool = about("The node keeps as much of the logs as its disk can spare.")
     fetches_upload: bool = about("The task fetches its upload itself, so the node writes none.")

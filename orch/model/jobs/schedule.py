@@ -38,6 +38,11 @@ def next_of(spec: str, after: int, zone: tzinfo) -> int | None:
         raise BadCron(f'the cron expression "{spec}" is wrong: {error}') from None
 
 
+def schedule_text(periodic: PeriodicConfig) -> str:
+    """Such as `0 2 * * * (UTC)`."""
+    return f"{', '.join(expressions(periodic))} ({periodic.time_zone or 'UTC'})"
+
+
 def expressions(periodic: PeriodicConfig) -> tuple[str, ...]:
     """The expressions of `crons`, or the single expression of `cron`."""
     return tuple(periodic.specs) or ((periodic.spec,) if periodic.spec else ())

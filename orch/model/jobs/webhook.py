@@ -9,7 +9,9 @@ from typing import Final
 import msgspec
 
 from orch.model.jobs.job import Job
+from orch.model.jobs.run import ArrayRun, FunctionRun, ScriptRun
 from orch.model.record import Record
+from orch.model.runs.kinds import kind_of
 
 WEBHOOKS: Final = "webhooks"
 NOTIFICATIONS: Final = "notifications"
@@ -80,6 +82,20 @@ def parse_notify(entry: str) -> tuple[str, tuple[str, ...]]:
 def subscriptions(job: Job) -> Iterable[tuple[str, tuple[str, ...]]]:
     """The webhooks that a valid job names, each with its events."""
     return map(parse_notify, job.orch.notify) if job.orch is not None and job.orch.notify else ()
+
+
+def member_webhook(owner: str) -> str:
+    """The name of a member's own webhook, from `Job.owner`. No other webhook has such a name, and no job names it."""
+    return f"~{owner.partition('/')[2]}"
+
+
+def owners_webhook(job: Job) -> str:
+    """The webhook that is told of a run's end without being named; empty for any other job.
+
+    The end of a shell or a pool is no news, and a driver's thousand children would hide the driver's own end.
+    """
+    is_news = isinstance(kind_of(job), ScriptRun | FunctionRun | ArrayRun) and not job.parent_runs
+    return member_webhook(job.owner) if job.owner and is_news else ""
 
 
 def webhooks_for(job: Job, event: str) -> list[str]:

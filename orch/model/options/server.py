@@ -64,6 +64,12 @@ MAX_MAP_ENTRIES = Option(
 MAX_WAITING = Option(
     "http_max_waiting_per_token", _POSITIVE, "1024", "Streams and blocking queries of one ACL token on one server"
 )
+MEMBER_WEBHOOK_URLS = Option(
+    "webhooks.member_urls",
+    NAMES,
+    "https://hooks.slack.com/",
+    "Addresses below which a member may set a [webhook of their own](../monitoring.md#notifications)",
+)
 UI_URL = Option("ui.url", WEB_ADDRESS, "", "Address of the web UI in [notifications](../monitoring.md#notifications)")
 
 TOKEN_MIN_TTL = Option(

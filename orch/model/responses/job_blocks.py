@@ -384,6 +384,7 @@ class Run(TypedDict, total=False):
     Commit: Sent[str]
     Directory: Sent[str]
     Scratch: list[str] | None
+    Release: Sent[str]
     OwnsSecrets: Sent[bool]
     WholeOutput: Sent[bool]
     FetchesUpload: Sent[bool]

@@ -23,6 +23,8 @@ PACKAGES_PREFIX: Final = f"{PRIVATE_PREFIX}packages-"
 """With a release's ID, the blob that has the versions of its packages (`task/packages/release_packages.py`)."""
 PREPARING: Final = ".orch-preparing"
 """A file in `local/` while a run installs its Python and packages (`task/launch.py`)."""
+LAUNCH_SUFFIX: Final = "/periodic-"
+"""In the ID of a launch, between the ID of its periodic job and its time."""
 DIRTY_SUFFIX: Final = "-dirty"
 """Ends the commit of a run whose tracked files differ from that commit."""
 MAX_VARIABLE_BYTES: Final = 64 << 10
@@ -45,8 +47,24 @@ def variable_path(job_id: str, release: str = "") -> str:
 
 
 def release_of(job: Job) -> str:
-    """The ID of the release whose upload this version of a service runs; empty for any other job."""
-    return job.run.endpoint.release if job.run is not None and job.run.endpoint is not None else ""
+    """The ID of the release whose upload this version of an endpoint or a schedule has; empty for any other job."""
+    if job.run is None:
+        return ""
+    if job.run.endpoint is not None:
+        return job.run.endpoint.release
+    return job.run.release if job.is_periodic else ""
+
+
+def schedule_of(job_id: str) -> str:
+    """The ID of the periodic job that has launched this job; empty for any other job."""
+    return job_id.rpartition(LAUNCH_SUFFIX)[0]
+
+
+def secrets_path(job: Job) -> str:
+    """The variable with a run's secrets. A launch reads that of its schedule's release."""
+    if job.run is not None and job.run.release and (schedule := schedule_of(job.id)):
+        return variable_path(schedule, job.run.release)
+    return variable_path(job.id, release_of(job))
 
 
 class NodeCache(Record):

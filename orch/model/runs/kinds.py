@@ -20,9 +20,14 @@ from orch.model.runs.run_json import RUN_PROGRAM
 
 
 def kind_of(job: Job) -> Kind | None:
-    """None for a job that is no run."""
+    """None for a job that is no run. A schedule is none, but each of its launches is."""
     run = job.run
-    return None if run is None else run.kind
+    return None if run is None or job.is_template else run.kind
+
+
+def is_schedule(job: Job) -> bool:
+    """Whether the job launches runs."""
+    return job.run is not None and job.is_periodic
 
 
 def starts_run_program(task: Task) -> bool:

@@ -54,6 +54,9 @@ class ListedJob(Record):
     """The IDs of the runs above the job, outermost first."""
     unfinished_children: int = 0
     """At any depth."""
+    schedule: str = ""
+    """Of a periodic job: its cron expressions and its time zone."""
+    next_launch: int = 0
 
 
 class JobListing(Record):
@@ -86,6 +89,11 @@ def as_tree(jobs: Sequence[ListedJob]) -> list[tuple[int, ListedJob]]:
 def is_run_id(job_id: str) -> bool:
     """Whether an ID has the form that runs get."""
     return _RANDOM_SUFFIX.search(job_id) is not None
+
+
+def without_suffix(job_id: str) -> str:
+    """A run's ID without its random part."""
+    return _RANDOM_SUFFIX.sub("", job_id)
 
 
 def is_pattern(word: str) -> bool:

@@ -32,6 +32,11 @@ def resume(client: Client, job: JobKey, earlier_job_id: str, generation: str = "
     client.request("PUT", "/v1/run-data/resume", None, {"namespace": job[0] or None, "job": job[1], **source})
 
 
+def repeat(client: Client, job: JobKey, earlier_job_id: str) -> None:
+    """Give a job that is not registered yet the upload and the secrets of another run. Raises: NotFound."""
+    client.request("PUT", "/v1/run-data/repeat", None, {"namespace": job[0], "job": job[1], "source": earlier_job_id})
+
+
 @final
 class _Routes:
     """Implements `Control`. The parameters of a request name its job, whatever the body says."""

@@ -25,6 +25,8 @@ STREAMED = "stdin-streamed"
 """Below `local`: an empty file, if the input arrives in segments."""
 DROPPED = "stdin-dropped"
 """Below `local`: an empty file, if there is input that the run was not sent. A read then ends the program."""
+RETRY_OF = "ORCH_RETRY_OF"
+"""The variable with the run that this run repeats. Nobody sends such a run the segments again."""
 FAILED = f"{OWN}-stdin-failed"
 """Below `local`: an empty file, once the program has read input that it cannot get."""
 SEGMENT = "private-stdin-"
@@ -61,8 +63,9 @@ def open_input() -> int | None:
         return None
     if os.path.isfile(f"{local}/{FILE}"):
         return os.open(f"{local}/{FILE}", os.O_RDONLY)
-    is_dropped = os.path.exists(f"{local}/{DROPPED}")
-    if not is_dropped and not os.path.exists(f"{local}/{STREAMED}"):
+    is_streamed = os.path.exists(f"{local}/{STREAMED}")
+    is_dropped = os.path.exists(f"{local}/{DROPPED}") or (is_streamed and RETRY_OF in os.environ)
+    if not is_dropped and not is_streamed:
         return None
     from socket import socketpair
 

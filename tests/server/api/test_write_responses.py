@@ -49,7 +49,7 @@ NOT_LOGGED: Final = (
 )  # fmt: skip
 """Routes that act on a node, a plugin, a bucket, a call log, the peers or the level, or that change nothing."""
 WITHOUT_OBJECT: Final = {
-    "/v1/acl/token/onetime", "/v1/evaluations", "/v1/system/reconcile/summaries",
+    "/v1/acl/token/onetime", "/v1/evaluations", "/v1/system/reconcile/summaries", "/v1/own-webhook",
     "/v1/operator/autopilot/configuration", "/v1/operator/scheduler/configuration",
 }  # fmt: skip
 """Routes whose audit entries name no object, because they act on the caller, on many objects or on the cluster."""
@@ -171,6 +171,19 @@ async def write_settings(writers: Writers) -> None:
     for method in ("PUT", "DELETE"):
         await writers.all(method, "history/keep?job=kept")
     await writers.all("PUT", "system/reconcile/summaries")
+
+
+async def write_own_webhook(writers: Writers) -> None:
+    await writers.one(
+        "PUT", "acl/policy/team-default", {"Name": "team-default", "Rules": 'namespace "*" { policy = "write" }'}
+    )
+    token = await writers.one(
+        "PUT", "acl/token", {"Name": "default/ada", "Type": "client", "Policies": ["team-default"]}
+    )
+    for method, body in (("PUT", {"URL": "https://hooks.slack.com/unused"}), ("DELETE", None)):  # no run ends meanwhile
+        request = Sent(f"own {method}", method, "own-webhook", body, token.body["SecretID"])
+        writers.applied.append((request, await writers.send(request)))
+        assert writers.applied[-1][1].status == 200
 
 
 async def write_named_data(writers: Writers) -> None:
@@ -377,6 +390,7 @@ async def test_every_write_gets_its_own_response_and_a_retry_gets_the_same(tmp_p
             write_variables,
             write_settings,
             write_access_control,
+            write_own_webhook,
             write_named_data,
             write_endpoint_tokens,
             write_jobs,

@@ -38,9 +38,10 @@ from orch.model.run_data.stored import (
     Owner,
     Part,
     release_in,
+    upload_name,
 )
 from orch.model.runs.arrays import holds_items
-from orch.model.runs.kinds import is_array
+from orch.model.runs.kinds import is_array, is_schedule
 
 KEPT_GENERATIONS: Final = 2
 """Of those that still lack a rank."""
@@ -223,7 +224,8 @@ def follow_jobs(command: Command, view: Snapshot, start: int, *, into: Tables) -
             for record in view.data_records((namespace, job_id, 0)):
                 if not release_in(record.name):
                     _change(record, replace(record, job_index=after.create_index), view, into=into)
-        elif table is into.kept_version or (table is into.job_version and after and after[0].type == SERVICE):
+            _give_launch_its_upload(after, view, into=into)
+        elif table is into.kept_version or (table is into.job_version and after and _has_releases(after[0])):
             _follow_releases(key[:2], view, into=into)
         elif table is into.jobs and after is None:
             _end_job(before, view, is_purged=isinstance(command, JobDeregister), into=into)
@@ -233,8 +235,21 @@ def follow_jobs(command: Command, view: Snapshot, start: int, *, into: Tables) -
                 _drop(view.data_records(key), "discarded", view, into=into)
 
 
+def _has_releases(job: Job) -> bool:
+    return job.type == SERVICE or is_schedule(job)
+
+
+def _give_launch_its_upload(job: Job, view: Snapshot, *, into: Tables) -> None:
+    """A launch gets a record of its own, so that it outlasts its release, and reads its files as any run does."""
+    if job.run is None or not job.run.release or not job.parent_id:
+        return
+    schedule = stored.owner_of(view, (job.namespace, job.parent_id))
+    if (upload := into.data_records.rows.get((*schedule, upload_name(job.run.release)))) is not None:
+        add_record(replace(upload, job_id=job.id, job_index=job.create_index, name=upload_name()), view, into=into)
+
+
 def _follow_releases(job: JobKey, view: Snapshot, *, into: Tables) -> None:
-    """Give a service the uploads that its versions name, and delete those that they no longer name."""
+    """Give a service or a schedule the uploads that its versions name, and delete those that they no longer name."""
     owner = stored.owner_of(view, job)
     unowned = view.data_records((*job, 0))
     if not owner[2] or not (unowned or view.data_records(owner)):

@@ -1,4 +1,4 @@
-"""Queries about the uploads of a service's releases.
+"""Queries about the uploads of the releases of an endpoint or a schedule.
 
 An upload waits with the job index 0, and expires, until a job version names its release. From then on the upload
 belongs to the job, until no version names the release. A release's variable is deleted with its upload.
@@ -35,8 +35,9 @@ def check_release(state: Snapshot, job: Job) -> None:
     """Raises: BadRequest if the job names a release that has no upload."""
     release = release_of(job)
     if release and not has_upload(state, (job.namespace, job.id), release):
+        command = "orch run -cron" if job.is_periodic else "orch serve"
         raise BadRequest(
-            f'the servers have no upload for release {release} of job "{job.id}": make a new release with `orch serve`'
+            f'the servers have no upload for release {release} of job "{job.id}": make a new release with `{command}`'
         )
 
 

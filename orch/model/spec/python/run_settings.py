@@ -456,6 +456,18 @@ class ProgramSettings(RunSettings, ArraySettings, total=False):
             in_project="upload",
         ),
     ]
+    cron: Annotated[
+        str | None,
+        Setting(
+            "Launch the run on this schedule, such as '0 2 * * *'. Needs a name; the same name replaces the schedule.",
+            "cron expression",
+            in_project="never",
+        ),
+    ]
+    time_zone: Annotated[
+        str | None,
+        Setting("Time zone of cron, such as Europe/Berlin. Default: UTC.", "time-zone zone", in_project="never"),
+    ]
     slurm_ignore: Annotated[
         Sequence[str],
         Setting(

@@ -29,6 +29,9 @@ from orch.model.spec.files.durations import format_duration
 from orch.model.values import MILLISECOND, SECOND, json_name
 
 MAX_ROUNDS: Final = 1_000_000
+NEEDS_RELEASE: Final = (
+    "a periodic run needs a release for its launches: submit it with `orch run -cron`, to a cluster at feature level 7"
+)
 _COMMIT: Final = re.compile(r"[!-~]{0,128}")
 
 
@@ -46,8 +49,10 @@ def check_run(job: Job, *, into: Faults) -> None:
     field = f"Orch.Run.{json_name(given[0])}"
     if job.type != (needed := job_type_of(run.kind)):
         into.add(f"a run of the kind {given[0]} needs a {needed} job, but the job's type is {quoted(job.type)}", field)
-    if job.is_template:
-        into.add("a run cannot be periodic or parameterized, because its children would have no upload", "Orch.Run")
+    if job.is_parameterized:
+        into.add("a run cannot be parameterized, because its children would have no upload", "Orch.Run")
+    elif job.is_periodic and not (run.release and isinstance(run.kind, ScriptRun | ArrayRun)):
+        into.add(NEEDS_RELEASE, "Orch.Run")
     _check_kind(run.kind, field, into=into)
     _check_shared(run, into=into)
 
@@ -89,6 +94,8 @@ def _check_kind(kind: Kind, field: str, *, into: Faults) -> None:
 def _check_shared(run: Run, *, into: Faults) -> None:
     if not _COMMIT.fullmatch(run.commit):
         into.add("commit must be one word of at most 128 ASCII characters", "Orch.Run.Commit")
+    if run.release and not RELEASE.fullmatch(run.release):
+        into.add(f"release must be 16 hexadecimal digits; got {quoted(run.release)}", "Orch.Run.Release")
     if run.directory:
         _check_inside("directory", run.directory, "Orch.Run.Directory", into=into)
 

@@ -80,6 +80,14 @@ def get_outcome_job(job_id: str, /, **options: Unpack[Options]) -> Request[respo
     return Request("GET", at("outcome", "job", job_id), options, kind="Outcome")
 
 
+def delete_own_webhook(**options: Unpack[Options]) -> Request[responses.WriteResponse]:
+    return Request("DELETE", "/v1/own-webhook", options, kind="WriteResponse")
+
+
+def put_own_webhook(body: object, /, **options: Unpack[Options]) -> Request[responses.WebhookResponse]:
+    return Request("PUT", "/v1/own-webhook", options, kind="WebhookResponse", body=body)
+
+
 def get_queue(*, job: str | None = None, **options: Unpack[Options]) -> Request[list[responses.QueuedJob]]:
     return Request("GET", "/v1/queue", {"job": job, **options}, kind="QueuedJob")
 

@@ -7,15 +7,11 @@ import re
 import stat
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any, Final, Literal, cast
+from typing import Any, Final, cast
 
 from orch.model.errors import BadRequest
+from orch.sdk.launch.project.terms import FILE_NAME, NO_PROFILE, Use
 
-FILE_NAME: Final = "pyproject.toml"
-NO_PROFILE: Final = "none"
-"""The profile of a run that takes nothing from the file."""
-Use = Literal["script", "Slurm script", "shell", "endpoint", "call", "map", "executor"]
-"""What the settings are for."""
 _MENTION: Final = re.compile(rb"\borch\b")
 
 

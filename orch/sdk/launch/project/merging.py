@@ -20,9 +20,9 @@ from orch.model.spec.python.run_settings import (
 from orch.model.spec.python.serve_settings import ServeSettings
 from orch.sdk.launch.pins.documents import inline_metadata, texts
 from orch.sdk.launch.project import trust
-from orch.sdk.launch.project.defaults import Use
 from orch.sdk.launch.project.exposure import actions_of, listed
 from orch.sdk.launch.project.table import Project
+from orch.sdk.launch.project.terms import Use
 from orch.sdk.launch.uploads.project_files import is_bare_name
 
 log: Final = logging.getLogger("orch.sdk")

@@ -11,7 +11,7 @@ from orch.model.errors import BadRequest
 from orch.model.spec.python.run_settings import FunctionSettings, ProgramSettings, described
 from orch.model.spec.python.serve_settings import ServeSettings
 from orch.sdk.launch.pins import documents
-from orch.sdk.launch.project.defaults import NO_PROFILE
+from orch.sdk.launch.project.terms import NO_PROFILE
 from orch.sdk.launch.settings.gpu_text import split_gpus
 
 SETTINGS: Final = described(FunctionSettings) | described(ServeSettings) | described(ProgramSettings)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from orch.model.errors import BadRequest
 from orch.sdk.client.contexts import Contexts
-from orch.sdk.launch.project.defaults import NO_PROFILE
+from orch.sdk.launch.project.terms import NO_PROFILE
 
 
 def check(project_file: Path, actions: Sequence[str]) -> None:

@@ -150,6 +150,20 @@ class RunOptions:
         """The same for `orch.Group`."""
         return {"reschedule": {"attempts": 0, "unlimited": False}}
 
+    def _run_block(self, shared: Mapping[str, object]) -> dict[str, object]:
+        return {**self.kind, **{name: value for name, value in shared.items() if value}}
+
+    def _check_names(self, client: Client, namespace: str) -> None:
+        """Before the upload, check the names that the job needs of its namespace. Raises: UserError."""
+        # A dependency may have yet to publish the name, and a resumed run keeps its version when a tag is gone.
+        if not (self.job.get("after") or self.settings.get("resume")):
+            self._data.check_names(client, namespace)
+
+    def without_upload(self) -> dict[str, Any]:
+        """The JSON of the job that these settings alone give."""
+        job: dict[str, Any] = self._job("run", 1, {}).to_json()["Job"]
+        return job
+
     def _job(
         self,
         job_id: str,
@@ -178,10 +192,9 @@ class RunOptions:
             **self._kind_of_group(),
         )
         shared = {**uploaded, "owns_secrets": bool(variables.secrets), "whole_output": self.whole_output}
-        run = {**self.kind, **{name: value for name, value in shared.items() if value}}
         settings = {**self.job, **self._kind_of_job(), "nodes": self.gang_size or None}
         settings["meta"] = settings.get("meta") or None
-        settings["orch"] = {**settings["orch"], "run": run}
+        settings["orch"] = {**settings["orch"], "run": self._run_block(shared)}
         if (within := settings.get("gang_within")) and "${" not in within:  # a shell would expand the braces
             settings["gang_within"] = f"${{{within}}}"
         return builders.Job(job_id, group, **settings)
@@ -199,7 +212,7 @@ class RunOptions:
             **device_settings(self.settings),
         }
         settings["env"] = {"PYTHONUNBUFFERED": "1", **variables.task_env()}
-        if self.release:
+        if "endpoint" in self.kind:
             settings["env"][RELEASE_VARIABLE] = self.release
         if kill_signal := settings.get("kill_signal"):
             settings["env"][KILL_SIGNAL] = kill_signal
@@ -349,9 +362,7 @@ class RunOptions:
         generation = ""
         if self.settings.get("resume"):
             client, kept, generation = self._resuming(client, namespace, kept)
-        # A dependency may have yet to publish the name, and a resumed run keeps its version when a tag is gone.
-        if not (self.job.get("after") or self.settings.get("resume")):
-            self._data.check_names(client, namespace)
+        self._check_names(client, namespace)
         volumes = [run_inputs.volume_block(client, namespace, volume) for volume in self._volumes]
         plan = {
             **plan,

@@ -12,7 +12,7 @@ from orch.model.spec.python.run_settings import RunSettings, rejected_by
 from orch.model.spec.python.serve_settings import EndpointSettings, ServeSettings
 from orch.sdk.launch.settings.run_options import CODE, RunOptions
 
-_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,63}")
+NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,63}")
 _RANGE: Final = re.compile(r"([0-9]{1,9})(?:\.\.([0-9]{1,9}))?")
 
 
@@ -35,7 +35,7 @@ class ServeOptions(RunOptions):
         for rejected in rejected_by("endpoint"):
             if rejected in settings:
                 raise TypeError(f'an endpoint has no setting "{rejected}", which is only for runs')
-        if not (isinstance(name := settings.get("name"), str) and _NAME.fullmatch(name)):
+        if not (isinstance(name := settings.get("name"), str) and NAME.fullmatch(name)):
             raise TypeError(
                 "an endpoint needs a name for its URL, such as chat, of up to 64 letters, digits, dashes and "
                 f"underscores; got {name!r:.80}"

@@ -7,6 +7,7 @@ import re
 from orch.model.errors import BadRequest, Forbidden, NotFound
 from orch.sdk.client import api
 from orch.sdk.client.sync_client import Client
+from orch.task.pasting import shell_word
 
 
 def team_secret(client: Client, namespace: str, name: str) -> str:
@@ -15,7 +16,7 @@ def team_secret(client: Client, namespace: str, name: str) -> str:
     missing = f"{name} is not set here: export {name}, or add it to an env file, and try again"
     if not re.fullmatch(r"[A-Za-z0-9_-]{1,120}", name):  # no variable has such a path
         raise BadRequest(missing)
-    storing = f"`orch var put {path} value=-` stores it for the team, from the standard input"
+    storing = f"`orch var put {shell_word(path)} value=-` stores it for the team, from the standard input"
     try:
         items = api.get_var(path, namespace=namespace).send(client)["Items"] or {}
     except NotFound:

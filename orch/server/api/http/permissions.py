@@ -119,7 +119,7 @@ def _may_read_files(acl: ACL, state: Snapshot, query: Query) -> bool:
 
 def is_own_job(acl: ACL, query: Query) -> bool:
     own = acl.workload
-    return own is not None and (own.namespace, own.job) == (query.namespace, query.text("job"))
+    return own is not None and (own.namespace, own.launch or own.job) == (query.namespace, query.text("job"))
 
 
 def _may_read_blobs(acl: ACL, state: Snapshot, query: Query) -> bool:
@@ -234,6 +234,7 @@ EXEC: Final = Need(_may_run_commands, finds=_alloc, is_late=True)
 LIST_VOLUMES: Final = Need(_may_list_volumes)
 LIST_WEBHOOKS: Final = Need(_may_list_webhooks)
 OWN_JOB: Final = Need(lambda acl, _, query: is_own_job(acl, query))
+OWN_WEBHOOK: Final = Need(lambda acl, _, query: acl.allows(query.namespace, "submit-job"))
 READ_BLOBS: Final = Need(_may_read_blobs)
 READ_CHUNKS: Final = Need(_may_read_chunks)
 READ_FILES: Final = Need(_may_read_files, finds=_alloc)

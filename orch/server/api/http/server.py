@@ -67,7 +67,7 @@ ROUTE_MODULES: Final = (
     "variables", "volumes", "csi", "event_stream", "metrics", "ui", "openapi", "acl",
     "auth_methods", "login", "blobs", "hardening", "quotas", "usage", "federation", "namespace_plan", "forecast",
     "history", "webhooks", "csi_plugins", "csi_snapshots", "run_data", "runs", "upgrade", "named_data",
-    "trees", "version_files", "serving",
+    "trees", "version_files", "serving", "run_repeats", "member_webhooks",
 )  # fmt: skip
 """Modules of `api.routes` whose import registers handlers."""
 MAX_FORWARDED: Final = 16 << 10

@@ -72,8 +72,11 @@ async def list_webhooks(server: Server, query: Query) -> Any:
 async def apply_webhook(server: Server, query: Query) -> WebhookResponse:
     """Create or change a webhook. The response has `Secret` if the server generated the secret."""
     wanted = query.read(WebhookRequest)
-    generated = "whsec_" + base64.b64encode(secrets.token_bytes(SECRET_BYTES)).decode()
-    return await ask(server, UpsertWebhook(query.namespace, query.path["name"], new_secret=generated, **asdict(wanted)))
+    return await ask(server, UpsertWebhook(query.namespace, query.path["name"], new_secret(), **asdict(wanted)))
+
+
+def new_secret() -> str:
+    return "whsec_" + base64.b64encode(secrets.token_bytes(SECRET_BYTES)).decode()
 
 
 @call("/v1/webhook/{name}", methods=("DELETE",), needs=OPERATOR_WRITE)

@@ -18,10 +18,13 @@ from orch.core.job_state.holders import Holders
 from orch.core.state.rows.steps import finish, in_steps
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.workloads.child_runs import unfinished_below
+from orch.core.watchers.periodic import is_scheduled
 from orch.model.errors import OrchError
 from orch.model.jobs.job import DEAD, Job
 from orch.model.jobs.job_history import JobHistory
+from orch.model.jobs.schedule import next_launch, schedule_text
 from orch.model.jobs.state import OF_OUTCOME, State
+from orch.model.lang.cron import BadCron
 from orch.model.run_data.data_refs import sources_of
 from orch.model.runs.kinds import has_calls, has_items, has_result, keeps_worker
 from orch.model.runs.listing import JobListing, ListedJob
@@ -117,7 +120,16 @@ def _row(
         published=tuple(version.label for version in present.versions_published_by(job.namespace, job.id)),
         parent_runs=tuple(job.parent_runs),
         unfinished_children=len(unfinished_below(present, job)),
+        schedule="" if job.periodic is None else schedule_text(job.periodic),
+        next_launch=_next_launch(job, now),
     )
+
+
+def _next_launch(job: Job, now: int) -> int:
+    if job.periodic is not None and is_scheduled(job):
+        with suppress(BadCron):  # of an older release, and never launched
+            return next_launch(job.periodic, now) or 0
+    return 0
 
 
 async def _collected(

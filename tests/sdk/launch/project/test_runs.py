@@ -5,7 +5,7 @@ import pytest
 import orch
 from orch.sdk.client import api
 from orch.sdk.launch.settings.run_constraints import constraint_blocks
-from tests.support.cli import run  # noqa: F401
+from tests.support.cli import run as run
 from tests.support.wait import wait_until
 
 TABLE = """
@@ -18,7 +18,7 @@ TABLE = """
 
 
 @pytest.fixture
-def command(running, run, monkeypatch):  # noqa: F811
+def command(running, run, monkeypatch):
     monkeypatch.setenv("NOMAD_TOKEN", running.cluster.client.token)
     monkeypatch.setenv("ORCH_ADDR", running.address)
     return run

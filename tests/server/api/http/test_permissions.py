@@ -92,6 +92,7 @@ ADMITTED = {
     "PUT /v1/run-data/reserve": SUBMITTERS,
     "PUT /v1/run-data/commit": SUBMITTERS,
     "PUT /v1/run-data/resume": SUBMITTERS,
+    "PUT /v1/run-data/repeat": SUBMITTERS,
     "GET /v1/run-data/health": {"list-jobs", "outsider", "operator-read", "operator-write"},
     "GET /v1/history/health": {"list-jobs", "outsider", "operator-read", "operator-write"},
     "GET /v1/multiregion/job/{job_id:.*}": READERS,

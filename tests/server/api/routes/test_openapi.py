@@ -103,7 +103,7 @@ def _without_null(schema: Mapping[str, Any]) -> Any:
 
 UNDOCUMENTED: Mapping[str, str] = {
     "serve_region hello": "it is for the servers of other regions",
-    "cancel_calls cancel_ranges exchange_calls read_outcomes run_data submit_call withdraw_calls": (
+    "cancel_calls cancel_ranges exchange_calls read_outcomes run_data run_repeats submit_call withdraw_calls": (
         "it is for the workers of a function run and for the SDK"
     ),
     "version_manifests shared_block": "it is for the downloads of the SDK",

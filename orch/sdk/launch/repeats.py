@@ -1,0 +1,125 @@
+"""Submits a run again under a new ID, from what the servers have stored."""
+
+from __future__ import annotations
+
+import copy
+import re
+from collections.abc import Mapping
+from typing import Any, Final
+
+from orch.model.errors import BadRequest, NotFound, OrchError, SystemFailure
+from orch.model.run_data.names import schedule_of, variable_path
+from orch.model.runs.listing import without_suffix
+from orch.model.spec.python.run_settings import RunSettings
+from orch.sdk import runs
+from orch.sdk.client import api, run_data
+from orch.sdk.client.sync_client import Client
+from orch.sdk.jobs.handle import JobHandle, register
+from orch.sdk.launch.retries import patiently
+from orch.sdk.launch.settings.run_names import new_job_id
+from orch.sdk.launch.settings.run_options import RunOptions
+from orch.sdk.launch.settings.run_variables import SECRET_BLOCK
+from orch.task.pasting import shell_command
+from orch.task.processes.standard_input import RETRY_OF
+
+CHANGEABLE: Final = (
+    "name", "gpus", "gpu_model", "cpus", "memory", "disk", "time_limit", "constraints", "node_pool", "priority",
+)  # fmt: skip
+"""The settings that only the job has. The others are also in the upload's plan."""
+_WITHOUT_END: Final = {
+    "Shell": "a shell: `orch shell` opens a new one",
+    "KeptWorker": "a pool of workers, which keeps no finished call: submit the calls again",
+    "Endpoint": "an endpoint: `orch serve` makes a new release",
+}
+
+Json = dict[str, Any]
+
+
+def repeat(client: Client, job_id: str, changes: RunSettings) -> tuple[JobHandle, Json]:
+    """Returns the new run, and its job as it was sent. Raises: OrchError, TypeError."""
+    wanted: Json = RunOptions(changes).without_upload()
+    try:
+        versions: Any = api.get_job_versions(job_id).send(client)["Versions"]
+    except NotFound:
+        raise NotFound(
+            f"job {job_id!r} was garbage-collected, with its upload and its secrets: submit the run again"
+        ) from None
+    _check_repeatable(versions[0])
+    job = _renewed(versions, changes.get("name"))
+    _change(changes, wanted, into=job)
+    key = job["Namespace"], job["ID"]
+    is_sent = False
+    try:
+        patiently(lambda: run_data.repeat(client, key, job_id))
+        is_sent = True
+        return register(client, job)[0], job
+    except OrchError as error:
+        if not is_sent or not isinstance(error, SystemFailure):  # or the job may yet be registered
+            runs.discard(client, key, "", has_secrets=bool(job["Orch"]["Run"].get("OwnsSecrets")))
+        raise
+
+
+def _check_repeatable(job: Json) -> None:
+    options = job.get("Orch") or {}
+    if options.get("Run") is None:
+        raise BadRequest(f"job {job['ID']!r} is no run: `orch job run` submits its file again")
+    for kind, advice in _WITHOUT_END.items():
+        if kind in options["Run"]:
+            raise BadRequest(f"job {job['ID']!r} is {advice}")
+    if job.get("Periodic"):
+        forcing = shell_command("orch job periodic force", job["ID"])
+        raise BadRequest(f"job {job['ID']!r} is a schedule: `{forcing}` launches it now")
+    if options.get("Regions"):
+        raise BadRequest(f"job {job['ID']!r} may run in several regions, and cannot be copied: submit the run again")
+
+
+def _renewed(versions: list[Json], new_name: str | None) -> Json:
+    """The newest version as a job that has not run. The servers reset the fields that they own."""
+    job = copy.deepcopy(versions[0])
+    old_id = job["ID"]
+    name = new_name or (schedule_of(old_id) or None if job["Name"] == old_id else job["Name"])
+    job_id = new_job_id(name, without_suffix(old_id))
+    job |= {"ID": job_id, "Name": name or job_id, "Stop": False}
+    run = job["Orch"]["Run"]
+    run.pop("Release", None)
+    for kind in run.keys() & {"Array", "Function"}:
+        run[kind].pop("Round", None)
+    (group,) = job["TaskGroups"]
+    group["Count"] = max(version["TaskGroups"][0]["Count"] for version in versions)  # a further round has fewer workers
+    task = group["Tasks"][0]
+    task["Env"] = {**(task.get("Env") or {}), RETRY_OF: old_id}
+    for block in task.get("Secrets") or ():
+        if block["Name"] == SECRET_BLOCK:
+            block["Path"] = variable_path(job_id)
+    return job
+
+
+def _change(changes: Mapping[str, Any], wanted: Json, *, into: Json) -> None:
+    """Take the fields for the changed settings from `wanted`, the job of a run that has only those settings."""
+    group, wanted_group = into["TaskGroups"][0], wanted["TaskGroups"][0]
+    task, wanted_task = group["Tasks"][0], wanted_group["Tasks"][0]
+    options = task["Orch"] = task.get("Orch") or {}
+    places = {
+        "priority": (into, wanted, ["Priority"]),
+        "node_pool": (into, wanted, ["NodePool"]),
+        "disk": (group, wanted_group, ["EphemeralDisk"]),
+        "time_limit": (group, wanted_group, ["MaxRunDuration"]),
+        "constraints": (task, wanted_task, ["Constraints"]),
+        "cpus": (task["Resources"], wanted_task["Resources"], ["CPU", "Cores"]),
+        "memory": (task["Resources"], wanted_task["Resources"], ["MemoryMB", "MemoryMaxMB"]),
+        "gpus": (options, wanted_task.get("Orch") or {}, ["GPUs", "GPUMemory"]),
+        "gpu_model": (options, wanted_task.get("Orch") or {}, ["GPUModel"]),
+    }
+    for name in changes.keys() & places.keys():
+        block, source, fields = places[name]
+        for field in fields:
+            block.pop(field, None)
+        block |= {field: source[field] for field in fields if field in source}
+    stated = {resource for resource, name in (("cpu", "cpus"), ("memory", "memory")) if name in changes}
+    options["HostShare"] = [resource for resource in options.get("HostShare") or () if resource not in stated]
+    if "gpus" in changes:
+        devices = task["Resources"].get("Devices") or ()
+        task["Resources"]["Devices"] = [device for device in devices if not re.match(r"([^/]*/)?gpu\b", device["Name"])]
+    if changes.get("gpus") == 0:
+        for field in ("GPUModel", "IdleGPU", "HostShare"):
+            options.pop(field, None)
