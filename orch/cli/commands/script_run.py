@@ -304,7 +304,7 @@ def _announce_requeues(call: Call, job: JobHandle, over: Event) -> None:
     announced = 0
     while not over.wait(REQUEUE_POLL_SECONDS):
         with suppress(OrchError):  # the wait for the job reports errors
-            requeue = job._state()[0].get("Requeue")
-            if requeue is not None and requeue["Number"] > announced:
-                call.warn(f"Requeue {requeue['Number']}: {requeue['Cause']}")
-                announced = requeue["Number"]
+            for requeue in job._state()[0]["Requeues"] or ():
+                if requeue["Number"] > announced:
+                    call.warn(f"Requeue {requeue['Number']}: {requeue['Cause']}")
+                    announced = requeue["Number"]

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from operator import attrgetter
 from typing import Final
 
 from orch.model.allocs.alloc import Allocation
@@ -20,17 +19,22 @@ _EXIT_CODE: Final = "the run has exited with a code that queues it again"
 
 
 class Requeue(Record):
-    """A job's last requeue. The first has the `number` 1, and the members of a gang share a number."""
+    """A return to the queue. The first has the `number` 1, and the members of a gang share a number."""
 
     number: int
     cause: str
 
 
-def last_requeue(allocs: Sequence[Allocation]) -> Requeue | None:
-    """None without a requeue, and once an exit code has failed the job."""
-    if rule_of(allocs) != REQUEUE:
-        return None
-    last = max((alloc for alloc in allocs if rule_of((alloc,)) == REQUEUE), key=attrgetter("requeues"))
-    types = {event.type for state in last.task_states.values() for event in state.events}
-    cause = next((text for kind, text in _CAUSES.items() if kind in types), _EXIT_CODE)
-    return Requeue(number=last.requeues + 1, cause=cause)
+def requeues_of(allocs: Sequence[Allocation]) -> tuple[Requeue, ...]:
+    """Oldest first. A gang is not requeued if the exit code of a member has failed the job."""
+    ended: dict[int, list[Allocation]] = {}
+    for alloc in allocs:
+        if rule_of((alloc,)):
+            ended.setdefault(alloc.requeues + 1, []).append(alloc)
+    numbers = sorted(number for number, members in ended.items() if rule_of(members) == REQUEUE)
+    return tuple(Requeue(number=number, cause=_cause(ended[number])) for number in numbers)
+
+
+def _cause(members: Sequence[Allocation]) -> str:
+    types = {event.type for alloc in members for state in alloc.task_states.values() for event in state.events}
+    return next((text for kind, text in _CAUSES.items() if kind in types), _EXIT_CODE)

@@ -12,7 +12,7 @@ from orch.core.job_state.condition import cause_of, condition_of, holding_of
 from orch.core.job_state.goals import Goals, GoalState, culprit_of
 from orch.core.job_state.holders import Holder, Holders
 from orch.core.job_state.releases import ReleaseState, release_state
-from orch.core.job_state.requeues import Requeue, last_requeue
+from orch.core.job_state.requeues import Requeue, requeues_of
 from orch.core.job_state.submissions import Submission, is_reverted, submitted_version, why_replaced, work_of
 from orch.core.job_state.tally import Tally, tally_of
 from orch.core.state.rows.steps import finish
@@ -58,7 +58,7 @@ class JobState(Record):
     unplaced_eval_id: str = ""
     exhausted_quota: tuple[str, ...] = ()
     holders: tuple[Holder, ...] = ()
-    requeue: Requeue | None = None
+    requeues: tuple[Requeue, ...] = ()
     slots: Mapping[str, int] = {}
     fault: Fault | None = None
     goals: Mapping[str, GoalState] = {}
@@ -109,7 +109,7 @@ def job_state(
         unplaced_eval_id=goals.unplaced.id if goals.unplaced else "",
         exhausted_quota=_exhausted_quota(goals.unplaced),
         holders=() if outcome else holding_of(view, job, holders).holders,
-        requeue=last_requeue(attempts),
+        requeues=requeues_of(attempts),
         slots=Counter(map(_status_of, goals.slots)),
         fault=None if condition.state is State.SUCCEEDED else _fault_of(culprit, with_exception),
         goals={goal.value: goals.state_of(goal) for goal in Goal},

@@ -201,7 +201,7 @@ class Holder(TypedDict, total=False):
 
 
 class Requeue(TypedDict, total=False):
-    """A job's last requeue. The first has the `number` 1, and the members of a gang share a number."""
+    """A return to the queue. The first has the `number` 1, and the members of a gang share a number."""
 
     Number: int
     Cause: str
@@ -254,7 +254,7 @@ class JobState(TypedDict, total=False):
     UnplacedEvalID: str
     ExhaustedQuota: list[str] | None
     Holders: list[Holder] | None
-    Requeue: Requeue | None
+    Requeues: list[Requeue] | None
     Slots: dict[str, int] | None
     Fault: Fault | None
     Goals: dict[str, GoalState] | None

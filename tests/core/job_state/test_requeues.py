@@ -1,6 +1,6 @@
-"""The last requeue of a job."""
+"""The requeues of a job."""
 
-from orch.core.job_state.requeues import last_requeue
+from orch.core.job_state.requeues import requeues_of
 from orch.model.allocs import exit_rules
 from orch.model.allocs.alloc import TaskEvent, TaskState
 from tests.support.cases import cases
@@ -20,8 +20,8 @@ def ended(kind="Not Restarting", rule=exit_rules.REQUEUE, requeues=0):
     a_reboot=(exit_rules.REBOOTED, "has rebooted"),
 )
 def test_a_requeue_names(kind, cause):
-    found = last_requeue([ended(kind, requeues=1), ended(), make_alloc("running", requeues=2)])
-    assert found.number == 2 and cause in found.cause
+    first, second = requeues_of([ended(kind, requeues=1), ended(), make_alloc("running", requeues=2)])
+    assert (first.number, second.number) == (1, 2) and cause in second.cause
 
 
 @cases(
@@ -31,4 +31,4 @@ def test_a_requeue_names(kind, cause):
     an_exit_beyond_the_limit=[ended(requeues=exit_rules.MAX_REQUEUES)],
 )
 def test_no_requeue_follows(allocs):
-    assert last_requeue(allocs) is None
+    assert requeues_of(allocs) == ()
