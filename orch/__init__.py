@@ -66,6 +66,7 @@ if TYPE_CHECKING:
     from orch.sdk.function.functions import function as function
     from orch.sdk.function.results import RemoteError as RemoteError
     from orch.sdk.kept_worker.executor import Executor as Executor
+    from orch.sdk.libraries.joblib_backend import joblib_backend as joblib_backend
     from orch.sdk.runs import run_command as run_command
     from orch.sdk.runs import run_script as run_script
     from orch.task.saving import save_complete as save_complete
@@ -109,6 +110,7 @@ _HOMES: Final = {
     "serve": "orch.sdk.endpoint.serving",
     "Executor": "orch.sdk.kept_worker.executor",
     "function": "orch.sdk.function.functions",
+    "joblib_backend": "orch.sdk.libraries.joblib_backend",
     "run_command": "orch.sdk.runs",
     "run_script": "orch.sdk.runs",
     "save_complete": "orch.task.saving",
@@ -162,6 +164,7 @@ __all__ = [
     "exec",
     "function",
     "job",
+    "joblib_backend",
     "raw_exec",
     "run_command",
     "run_script",

@@ -8,6 +8,7 @@ machine. Each blocking method has a twin for `async` programs, with the suffix `
 - `connection.py` finds the cluster, and remembers the cluster that was named last
 - `jobs/`         a submitted job of any kind
 - `script/`, `function/`, `array/`, `kept_worker/`, `endpoint/`: what is particular to each kind of run
+- `libraries/`  joblib's backend and Hydra's launcher
 - `data/`         named data
 - `launch/`       turns a function, script or command into a job and an upload
 - `client/`       the client of the HTTP API, which the CLI uses too

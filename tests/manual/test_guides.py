@@ -19,6 +19,6 @@ def shell(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shell]:
         yield made
 
 
-@pytest.mark.parametrize("guide", ["scripts", "python", "jobs", "training", "troubleshooting"])
+@pytest.mark.parametrize("guide", ["scripts", "python", "libraries", "jobs", "training", "troubleshooting"])
 def test_a_guide_shows_what_its_commands_print(guide: str, shell: Shell) -> None:
     Reader(shell, guide).follow(f"{guide}.md")

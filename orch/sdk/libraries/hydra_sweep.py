@@ -18,7 +18,9 @@ from hydra.types import HydraContext, TaskFunction
 from omegaconf import DictConfig, OmegaConf, open_dict, read_write
 
 from orch.model.errors import BadRequest, NotFound
+from orch.model.values import DEFAULT_PARALLEL
 from orch.sdk.function.functions import function
+from orch.sdk.launch.project.defaults import with_defaults
 from orch.task.calls.import_reads import NODE_NAMES
 
 log = logging.getLogger(__name__)
@@ -36,7 +38,12 @@ class Sweep:
         self._config = config
 
     def run(
-        self, overrides: Sequence[Sequence[str]], first_number: int, *, max_parallel: int = 100, **settings: Any
+        self,
+        overrides: Sequence[Sequence[str]],
+        first_number: int,
+        *,
+        max_parallel: int = DEFAULT_PARALLEL,
+        **settings: Any,
     ) -> list[JobReturn]:
         """Run a job for each list of overrides, and wait for all of them."""
         setup_globals()
@@ -46,8 +53,9 @@ class Sweep:
         project = Path(settings["working_dir"]).resolve()
         with _inside(project, Path(hydra.sweep.dir).resolve()) as directory:
             configs = [self._config_of(job, number, directory) for number, job in enumerate(overrides, first_number)]
+            with_project = with_defaults(settings, "map")
             for config in configs:
-                _check_variables(config, settings)
+                _check_variables(config, with_project)
             job = function(self._job_runner(), **settings).map(configs, max_parallel=max_parallel)
             log.info("Launching %d jobs as the run %s", len(configs), job.id)
             for number, job_overrides in enumerate(overrides, first_number):

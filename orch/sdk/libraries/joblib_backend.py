@@ -1,0 +1,25 @@
+"""`orch.joblib_backend`. The name exists without joblib, so that `from orch import *` works everywhere."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Unpack
+
+from orch.model.spec.python.run_settings import FunctionSettings
+from orch.model.values import DEFAULT_PARALLEL
+from orch.sdk.kept_worker.executor import Executor
+
+
+@contextmanager
+def joblib_backend(max_workers: int = DEFAULT_PARALLEL, **settings: Unpack[FunctionSettings]) -> Iterator[Executor]:
+    """Inside the block, joblib's loops and scikit-learn's `n_jobs` use the workers of one `orch.Executor`.
+
+    Only `n_jobs=1`, and loops that need shared memory, stay in this process.
+    """
+    from joblib import parallel_config
+
+    from orch.sdk.libraries.joblib_batches import ExecutorBackend
+
+    with Executor(max_workers, **settings) as pool, parallel_config(ExecutorBackend(pool, max_workers), n_jobs=-1):
+        yield pool
