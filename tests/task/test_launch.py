@@ -109,6 +109,8 @@ TORCHRUN = {"command": ["env", "torchrun", "--nproc-per-node=4", "a.py"]}
     launcher=(TORCHRUN, "2"),
     launcher_of_a_gang=({**TORCHRUN, "nodes": 2}, "4"),
     launcher_with_ray=({**TORCHRUN, "ray": True}, "8"),
+    slurm_task_with_a_worker_for_each_gpu=({"command": ["true"], "slurm": {"tasks": [1], "gpus": 4, "edits": []}}, "2"),
+    slurm_task_of_many=({"command": ["true"], "slurm": {"tasks": [8], "gpus": 2, "edits": []}}, "1"),
 )
 def test_threads_of_a(command_of, plan, threads):
     os.environ |= {"NOMAD_CPU_CORES": "0-7", "ORCH_GANG_GPUS": "2"}

@@ -11,9 +11,11 @@ from contextlib import contextmanager, suppress
 import pytest
 
 from orch.common.platform.derived_certificates import host_certificates
+from orch.task.layout import OWN
 from orch.task.processes.certificates import fetch_certificate
-from orch.task.slurm import peers, shared_files
+from orch.task.slurm import batch, peers, shared_files
 from orch.task.slurm.tls import TlsStream, context_of
+from tests.support.projects import write
 from tests.support.wait import wait_until
 from tests.task.this_process import response
 
@@ -161,3 +163,15 @@ def test_without_certificates_from_the_servers_the_script_does_not_start(api, ce
     with pytest.raises(SystemExit, match="orch operator upgrade finalize"):
         peers.own_certificate(0)
     assert not api.blobs
+
+
+def test_a_script_whose_node_is_unreachable_ends_with_the_address_and_the_remedy(api, certificate_for, local):
+    write(local, {f"{OWN}/slurm/{batch.PLAN_FILE}": json.dumps({"tasks": [1, 1]})})
+    os.environ["NODE_RANK"] = "0"
+    api.scripted = [issued(TOKEN)]
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        port = closed.getsockname()[1]
+        api.blobs["private-slurm-0-1-1"] = json.dumps({"address": "127.0.0.1", "port": port}).encode()
+        with pytest.raises(SystemExit, match=rf"node at 127\.0\.0\.1, port {port}: .* network_interface"):
+            batch.run_batch(["true"])
