@@ -25,7 +25,8 @@ _SET_BY_SERVERS: Final[Mapping[str, frozenset[str]]] = {
 
 def unknown_keys(document: Mapping[str, Any], filename: str = "") -> tuple[Problem, ...]:
     """An error for each unknown key of a job, or of `{"Job": ...}`. Values of the wrong type are left to the reader."""
-    found = islice(_in_document(document), MOST_KEYS)
+    settings = {key: value for key, value in document.items() if key != "$schema"}  # that key is for editors
+    found = islice(_in_document(settings), MOST_KEYS)
     return tuple(Problem(message, path=path, hint=hint, file=filename) for message, path, hint in found)
 
 

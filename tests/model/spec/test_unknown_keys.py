@@ -38,6 +38,8 @@ def test_a_file_is_rejected_for_a_key(document, path, hint):
 @cases(
     "document",
     unset_fields_of_other_releases={"Job": job(Quux="", Later=None, VaultToken="", ConsulToken=""), "Region": ""},
+    a_schema_for_editors={"$schema": "./orch.schema.json", "Job": job()},
+    a_schema_in_a_bare_job={"$schema": "./orch.schema.json", **job()},
     another_case=job(group={"count": 3}),
     free_maps=job({"Env": {"Cuont": "3"}}, Meta={"Quux": "1"}),
 )
