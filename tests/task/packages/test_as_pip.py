@@ -8,7 +8,7 @@ import tarfile
 import pytest
 
 from orch.model.errors import BadRequest
-from orch.task.packages import layers, pip_settings
+from orch.task.packages import layers, pip_install, pip_settings
 from orch.task.packages.layers import Base
 from tests.support.cases import cases
 from tests.support.packages import make_wheel, serving
@@ -107,6 +107,14 @@ def test_an_upper_bound_of_python_holds(node, url):
     publish(node, "public", "kit", "1.0")
     publish(node, "public", "kit", "2.0", python="<3.8")
     assert installed(node.run(pip=["kit"])) == {"kit": "1.0"}
+
+
+def test_pip_is_asked_about_a_package_whose_upper_bound_of_python_uv_ignores(node, url, monkeypatch):
+    publish(node, "public", "kit", "2.0", python="<3.8")
+    asked = []
+    monkeypatch.setattr(pip_install, "_choice_of_pip", lambda *given: asked.extend(given[-1]) or {"kit": "2.0"})
+    node.run(pip=["kit"])
+    assert asked == ["kit"]
 
 
 @pytest.mark.slow
