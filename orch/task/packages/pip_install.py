@@ -17,9 +17,10 @@ from typing import NamedTuple
 from . import layers
 from .installer import InstallFailed, compile_bytecode, install, mark_as_built, say
 from .layers import Base
-from .pip_settings import PipSettings
+from .pip_settings import SOURCE_VARIABLES, PipSettings
 from .release_packages import constraint_arguments
 from .requirements import Sources, installer_arguments, normalized
+from .skipped_sources import check_log, check_paths
 from .versions import allows, numbers
 
 _READ_DIFFERENTLY = re.compile(r"\d[._-]?(?:a|b|c|rc|alpha|beta|pre|preview|dev)\d*\b|[<>]=?\s*[\d.]+\*")
@@ -78,13 +79,23 @@ def install_as_uv(wanted: Requirements, uv: str, target: Path, resolution: str) 
 
 def run_pip(wanted: Requirements, target: Path, arguments: Sequence[str], what: str) -> dict[str, str] | None:
     """The versions that pip reports; None if this pip is too old to report. Raises: InstallFailed."""
+    import tempfile
+
     report = target / "pip-report.json"
     options = ["--no-compile", "--no-user", "--no-warn-script-location", "--disable-pip-version-check", "--no-input"]
     if wanted.sources.hashed:  # a preinstalled package of the same version may have another hash
         options.append("--ignore-installed")
     variables = {**wanted.sources.referenced, **wanted.settings.added, "PIP_REPORT": str(report)}
-    command = [*_pip(wanted.base, target), "install", *options, *arguments]
-    install(what, command, target, variables, directory=wanted.sources.root)
+    command = [*_pip(wanted.base, target), "install", *options]
+    locations = wanted.sources.addresses + " ".join(os.environ.get(name, "") for name in SOURCE_VARIABLES).split()
+    check_paths(locations, wanted.sources.root)
+    with tempfile.NamedTemporaryFile("r", encoding="utf-8", errors="replace", suffix=".log") as log:
+        if locations:  # a log has a line for each file of an index, and slows pip down
+            command += ["--log", log.name]
+        try:
+            install(what, [*command, *arguments], target, variables, directory=wanted.sources.root)
+        finally:  # a skipped source is also the cause of a missing package
+            check_log(log.read(), locations)
     if not report.exists():
         mark_as_built(target)
         return None

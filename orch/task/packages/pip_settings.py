@@ -23,6 +23,8 @@ UV_CHOICES = (
     "UV_KEYRING_PROVIDER", "UV_INSECURE_HOST",
 )  # fmt: skip
 """uv's variables that choose packages. A run that sets one asks for uv's result."""
+SOURCE_VARIABLES = ("PIP_INDEX_URL", "PIP_EXTRA_INDEX_URL", "PIP_FIND_LINKS")
+"""pip's variables that say where packages come from."""
 _UV_OPTIONS = frozenset({
     "-r", "--requirement", "-c", "--constraint", "-e", "--editable", "-f", "--find-links", "-i", "--index-url",
     "--extra-index-url", "--no-index", "--no-binary", "--only-binary", "--group",
@@ -49,13 +51,17 @@ class PipSettings(NamedTuple):
     @classmethod
     def read(cls) -> PipSettings:
         """Raises: InstallFailed."""
-        own = {**_in_files(_configuration_files()), **from_variables(os.environ)}
+        in_files = _in_files(_configuration_files())
+        own = {**in_files, **from_variables(os.environ)}
         of_host = {} if os.environ.get("PIP_CONFIG_FILE") == os.devnull else _in_files([Path(HOST_PIP_CONFIG)])
         if not Path(of_host.get("cert", "/")).exists():  # the image has its own certificates
             del of_host["cert"]
         added = {name: value for name, value in of_host.items() if name not in own}
         if (index := _uv_index(os.environ)) and not os.environ.get("PIP_INDEX_URL"):
             added["index-url"] = index
+        trusted = {**of_host, **in_files}.get("trusted-host")
+        if trusted and os.environ.get("PIP_TRUSTED_HOST"):  # the submitter's hosts must not close the node's mirror
+            added["trusted-host"] = f"{trusted} {os.environ['PIP_TRUSTED_HOST']}"
         values = {**own, **added}
         if reason := misdirection(values):
             raise InstallFailed(reason)
@@ -145,8 +151,12 @@ def _configuration_files() -> Iterator[Path]:
 
 
 def of_user(variables: Mapping[str, str]) -> dict[str, str]:
-    """The settings in the user's own files. Raises: InstallFailed."""
-    return _in_files(_files_of_user(variables))
+    """The settings in the files of the user and of the active environment. Raises: InstallFailed."""
+    files = list(_files_of_user(variables))
+    if prefix := variables.get("VIRTUAL_ENV") or variables.get("CONDA_PREFIX"):
+        is_named = bool(variables.get("PIP_CONFIG_FILE"))  # only that file ranks above the environment's
+        files.insert(0 if is_named else len(files), Path(prefix, "pip.ini" if os.name == "nt" else "pip.conf"))
+    return {} if variables.get("PIP_CONFIG_FILE") == os.devnull else _in_files(files)
 
 
 def _files_of_user(variables: Mapping[str, str]) -> Iterator[Path]:

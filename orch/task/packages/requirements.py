@@ -56,6 +56,8 @@ class Sources:
         self.can_change = False
         """Whether the same lines, settings and files can install other content next time."""
         self.options: set[str] = set()
+        self.addresses: list[str] = []
+        """The URLs of the indexes and links that the lines name."""
         self.has_pylock = False
         self.hashed: set[str] = set()
         """The normalized names of the requirements that have hashes."""
@@ -88,6 +90,8 @@ class Sources:
                 if option in INCLUDES:
                     self._include(value, directory, is_constraint=option in CONSTRAINTS)
                 elif option in LOCATIONS:
+                    if "://" in value:
+                        self.addresses.append(value.strip("\"'"))
                     self._location(value, directory)
                     self._location(value, self.root)
                 elif option in EDITABLE:
@@ -111,12 +115,12 @@ class Sources:
             self.requirements.append(line)
 
     def _location(self, name: str, directory: Path) -> None:
-        path = _path(name, directory)
+        path = local_path(name, directory)
         if path is not None and path.exists() and path not in self.paths:
             self.paths.append(path)
 
     def _include(self, name: str, directory: Path, *, is_constraint: bool) -> None:
-        path = _path(name, directory)
+        path = local_path(name, directory)
         self.can_change |= path is None
         if path is None or path in self.paths or not path.is_file():
             self.is_plain = False
@@ -134,7 +138,7 @@ class Sources:
     def _pylock(self, lock: Path) -> None:
         """uv reads the lock. Only its local paths matter here, and Python 3.9 has no TOML parser."""
         self.has_pylock = True
-        named = (_path(name, lock.parent) for name in _PYLOCK_PATH.findall(decode_text(lock.read_bytes(), lock)))
+        named = (local_path(name, lock.parent) for name in _PYLOCK_PATH.findall(decode_text(lock.read_bytes(), lock)))
         paths = [path for path in named if path is not None and path.exists()]
         self.paths += paths
         self.can_change |= any(path.is_dir() for path in paths)  # a directory may be editable
@@ -144,7 +148,7 @@ class Sources:
             self.hashed.add(normalized(text))
         source = re.split(r";|\s-", re.sub(r"^[\w.\[\], -]+@\s*", "", text))[0].strip().partition("[")[0]
         if is_editable or "/" in source or source.startswith(".") or source.endswith(ARCHIVES):
-            path = _path(source, self.root)
+            path = local_path(source, self.root)
             if path is not None:
                 self.paths.append(path)
                 if "#" not in text:  # as in `#subdirectory=`
@@ -189,7 +193,7 @@ def _is_relative(text: str) -> bool:
     return text.strip("\"'").removeprefix("./").startswith("..")
 
 
-def _path(text: str, directory: Path) -> Path | None:
+def local_path(text: str, directory: Path) -> Path | None:
     """The local path that a requirement or an option names; None for a URL of another host."""
     text = text.strip("\"'")
     if text.startswith("file:"):

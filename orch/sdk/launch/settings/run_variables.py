@@ -55,8 +55,9 @@ class RunVariables(NamedTuple):
         if self.secrets and has_regions:
             raise BadRequest(
                 "a run's secrets are stored in one region, so they cannot be combined with regions. Values from the "
-                "shell and from env files are secrets, also in a function's globals. This run has "
-                f"{', '.join(self.secrets)}: omit them, or write out the values that others may read in env"
+                "shell, env files, pip.conf and uv.toml are secrets, also in a function's globals. This run has "
+                f"{', '.join(self.secrets)}: omit regions. If others may read a value, write it out in env, and unset "
+                "the shell's variable that has it"
             )
         sizes = {name: _size(name, value) for name, value in self.secrets.items()}
         if sum(sizes.values()) > MAX_VARIABLE_BYTES:
@@ -87,8 +88,7 @@ def variables_of(
     named = {name: None for name, value in env.items() if value is None} | named
     secrets = _given_secrets(named, shell)
     public = {name: _with_late_references(value) for name, value in env.items() if name not in named}
-    if not settings.get("regions"):  # where a written value is the only way to pass a variable
-        secrets |= {name: env[name] for name in public if _is_from_shell(name, env[name], shell)}
+    secrets |= {name: env[name] for name in public if _is_from_shell(name, env[name], shell)}
     present = {name: value for name, value in shell.items() if value or name not in named}
     from_files = _read_files(settings, root, RunVariables(public, secrets), present)
     for name in named:
@@ -101,16 +101,22 @@ def variables_of(
         else:
             secrets[name] = ""
     secrets = {name: value for name, value in from_files.items() if name not in public} | secrets
-    secrets |= local_indexes.of_settings(settings, root, shell, {*public, *secrets})
+    indexes = local_indexes.of_settings(settings, root, shell, {*public, *secrets})
     plain = {name: value for name, value in secrets.items() if not value or name in _READ_BY_NODE}
     secrets = {name: value for name, value in secrets.items() if name not in plain}
-    return RunVariables({name: value for name, value in (public | plain).items() if name not in secrets}, secrets)
+    shown = {name: value for name, value in (public | plain).items() if name not in secrets}
+    return _with_indexes(RunVariables(shown, secrets), indexes)
 
 
 def with_indexes_of_script(variables: RunVariables, script: Path, root: Path, shell: Mapping[str, str]) -> RunVariables:
     """Raises: BadRequest."""
-    indexes = local_indexes.of_script(script, root, shell, variables.names)
-    return variables._replace(secrets={**variables.secrets, **indexes})
+    return _with_indexes(variables, local_indexes.of_script(script, root, shell, variables.names))
+
+
+def _with_indexes(variables: RunVariables, indexes: Mapping[str, str]) -> RunVariables:
+    public = {name: value for name, value in indexes.items() if name in local_indexes.NO_SECRETS}
+    secrets = {name: value for name, value in indexes.items() if name not in public}
+    return RunVariables({**variables.public, **public}, {**variables.secrets, **secrets})
 
 
 def _given_secrets(named: Mapping[str, object], shell: Mapping[str, str]) -> dict[str, str]:

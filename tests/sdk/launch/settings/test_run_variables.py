@@ -33,7 +33,7 @@ def variables(tmp_path):
     a_value_that_the_shell_has_expanded=({"env": {"TOKEN": "canary"}}, {}, {"TOKEN": "canary"}),
     a_long_value_in_another_variable=({"env": {"URL": f"u:{LONG}@db"}}, {}, {"URL": f"u:{LONG}@db"}),
     a_coincidence=({"env": {"DEBUG": "1", "BIRD": "canary"}}, {"DEBUG": "1", "BIRD": "canary"}, {}),
-    a_written_value_for_regions=({"env": {"TOKEN": "canary"}, "regions": ["a", "b"]}, {"TOKEN": "canary"}, {}),
+    a_written_value_for_regions=({"env": {"TOKEN": "other"}, "regions": ["a", "b"]}, {"TOKEN": "other"}, {}),
     a_later_file_wins_and_env_wins_over_files=(
         {"env_file": ["first", "second"], "env": {"C": "flag"}},
         {"C": "flag"},
@@ -95,7 +95,8 @@ def test_the_packages_are_read_with_the_values_that_are_known_here(variables):
     a_nul=({"secrets": {"A": "\0"}}, "A has a NUL"),
     bytes_of_another_encoding=({"secrets": ["BYTES"]}, "BYTES is not UTF-8"),
     too_much=({"secrets": {"A": "a", "B": "b" * (MAX_VARIABLE_BYTES - 2)}}, "The largest is B"),
-    regions=({"env_file": "first", "regions": ["a", "b"]}, "This run has A, B, C: omit them"),
+    regions=({"env_file": "first", "regions": ["a", "b"]}, "This run has A, B, C: omit regions"),
+    the_shells_value_in_regions=({"env": {"TOKEN": "canary"}, "regions": ["a"]}, "This run has TOKEN: .* unset"),
 )
 def test_errors(variables, settings, error):
     with pytest.raises(BadRequest, match=error):

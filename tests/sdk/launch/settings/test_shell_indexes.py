@@ -1,5 +1,8 @@
 """A run installs from the indexes that the submitter's shell names, and not their packages' public namesakes."""
 
+import pytest
+
+from orch.model.errors import BadRequest
 from orch.sdk.launch.settings.run_variables import RunVariables, variables_of, with_indexes_of_script
 from tests.support.cases import cases
 from tests.support.projects import write
@@ -29,7 +32,7 @@ def test_a_script_with_dependencies_gets_uvs_index(tmp_path):
     assert with_indexes_of_script(RunVariables(), tmp_path / "plain.py", tmp_path, PIP | UV).secrets == {}
 
 
-OF_PIP = {"PIP_EXTRA_INDEX_URL": "http://a.example http://b.example", "PIP_TRUSTED_HOST": "a.example"}
+OF_PIP = {"PIP_EXTRA_INDEX_URL": "http://a.example http://b.example"}
 OF_UV = {"UV_DEFAULT_INDEX": "https://mirror.example", "UV_INDEX": "lab=https://a.example"}
 
 
@@ -38,7 +41,7 @@ OF_UV = {"UV_DEFAULT_INDEX": "https://mirror.example", "UV_INDEX": "lab=https://
     for_pip=({"pip": ["a"]}, {}, OF_PIP),
     beside_a_variable=({"pip": ["a"]}, PIP, PIP | OF_PIP),
     for_uv=({"project": "."}, {}, OF_UV),
-    not_for_a_project_with_an_index=({"project": "own"}, {}, {}),
+    beside_a_variable_of_uv=({"pip": ["a"]}, UV, OF_PIP),
     not_for_a_run_with_an_index=({"pip": ["a"], "env": {"PIP_INDEX_URL": "https://own.example"}}, {}, {}),
     not_for_a_run_without_configuration=({"project": ".", "env": {"UV_NO_CONFIG": "1"}}, {}, {}),
 )
@@ -50,6 +53,32 @@ def test_indexes_of_the_users_files(tmp_path, settings, shell, sent):
         {url = "https://mirror.example", default = true},
     ]"""
     write(tmp_path, {"pip/pip.conf": pip, "pip/pip.ini": pip, "uv/uv.toml": uv, "pyproject.toml": "[project]"})
-    write(tmp_path, {"own/pyproject.toml": "[project]\n[[tool.uv.index]]\nurl = 'https://own.example'"})
     directories = dict.fromkeys(("XDG_CONFIG_HOME", "APPDATA"), str(tmp_path))
     assert variables_of(settings, tmp_path, shell | directories).secrets == sent
+
+
+@cases(
+    "settings",
+    beside_an_index_in_the_requirements={"requirements": "req.txt"},
+    beside_the_runs_own_index={"pip": ["a"], "env": {"PIP_EXTRA_INDEX_URL": "http://a.example"}},
+)
+def test_a_trusted_host_goes_with_the_run_and_is_no_secret(tmp_path, settings):
+    variables = variables_of(settings, tmp_path, {"PIP_TRUSTED_HOST": "a.example"})
+    assert (variables.public["PIP_TRUSTED_HOST"], variables.secrets) == ("a.example", {})
+
+
+def test_an_empty_or_missing_directory_of_wheels_stays_behind(tmp_path):
+    write(tmp_path, {"full/a-1-py3-none-any.whl": ""})
+    (tmp_path / "empty").mkdir()
+    shell = {"PIP_FIND_LINKS": "empty full absent"}
+    assert variables_of({"pip": ["a"]}, tmp_path, shell).secrets == {"PIP_FIND_LINKS": "full"}
+
+
+def test_a_flat_index_of_the_user_is_rejected_unless_the_project_has_it(tmp_path):
+    index = "url = 'https://a.example'\nformat = 'flat'"
+    write(tmp_path, {"uv/uv.toml": f"[[index]]\n{index}", "pyproject.toml": "[project]"})
+    shell = {"XDG_CONFIG_HOME": str(tmp_path)}
+    with pytest.raises(BadRequest, match=r"flat index .* \[\[tool.uv.index\]\]"):
+        variables_of({"project": "."}, tmp_path, shell)
+    write(tmp_path, {"pyproject.toml": f"[project]\n[[tool.uv.index]]\n{index}"})
+    assert variables_of({"project": "."}, tmp_path, shell).secrets == {}
