@@ -323,9 +323,15 @@ class RunOptions:
         variables = self.variables
         if "script" in plan:
             variables = with_indexes_of_script(variables, self.root / plan["script"][1], self.root, os.environ)
-        plan, variables = withhold_arguments(plan, variables, {} if has_regions else os.environ)
         variables.check(has_regions=has_regions)
-        return plan, variables
+        masked, variables = withhold_arguments(plan, variables, os.environ)
+        if has_regions and variables.secrets:
+            words = masked.get("command") or masked["script"][1:]
+            raise BadRequest(
+                f"{' '.join(map(str, words))} has a value of your shell, which is a secret, and a run's secrets are "
+                "stored in one region: omit regions. If others may read the value, unset the shell's variable"
+            )
+        return masked, variables
 
     def _with_secret_names(self, plan: Plan, variables: RunVariables) -> tuple[Plan, RunVariables]:
         """Also withhold the requirements' credentials, and tell the task what to redact. Raises: BadRequest."""

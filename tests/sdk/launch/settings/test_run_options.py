@@ -481,3 +481,11 @@ def test_without_a_repository_only_hidden_scripts_get_a_warning(tmp_path, caplog
     assert data.hidden_paths(tmp_path, [tmp_path / "main.py"]) == ["tools", "data"]
     (warning,) = caplog.messages
     assert "from the run: tools/deep/get.sh. " in warning
+
+
+def test_a_run_with_regions_stores_no_argument_from_the_shell(run, space, monkeypatch):
+    monkeypatch.setenv("HUB_TOKEN", "made-up-key-0123456789")
+    with pytest.raises(BadRequest, match=r"--token=<HUB_TOKEN> .* omit regions") as raised:
+        run("echo", "--token=made-up-key-0123456789", regions=["east"])
+    assert "made-up" not in str(raised.value)
+    assert space.cluster.jobs() == []
