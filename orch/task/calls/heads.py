@@ -37,6 +37,11 @@ def is_inline(head: bytes) -> bool:
     return b" " not in head.partition(b"\n")[0].partition(_FILES)[0]
 
 
+def inline_data(head: bytes) -> bytes:
+    """Unchecked, and empty if the data is in blobs."""
+    return head.partition(b"\n")[2]
+
+
 def files_blob(head: bytes) -> str:
     """Empty for a call without files."""
     return head.partition(b"\n")[0].partition(_FILES)[2].decode("ascii", "replace")

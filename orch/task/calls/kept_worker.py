@@ -218,6 +218,5 @@ class KeptWorker(Worker):
         super().__init__(plan, None, self._kept_process, self._kept_claims)
         self._exit_seconds = EXIT_SECONDS  # a waiting job may need the worker's resources
 
-    def _add_outcome(self, number: int, data: bytes | bytearray, *, is_error: bool) -> None:
-        output = self._kept_process.output() if self._kept_claims.has_batches else None
-        self._claims.outcomes.add(number, data, is_error=is_error, output=output)
+    def _output(self) -> dict[str, object] | None:
+        return self._kept_process.output() if self._kept_claims.has_batches else None

@@ -54,7 +54,7 @@ def cached(function: Callable[..., Any], parameters: dict[str, Any]) -> Any:
 def exception(kind: type[BaseException], args: tuple[Any, ...], attributes: dict[str, Any]) -> BaseException:
     """An exception whose `__init__` is not called again, because that may take other parameters than `args`."""
     error = kind.__new__(kind, *args)
-    error.args = args
+    object.__setattr__(error, "args", args)  # the class may be frozen
     vars(error).update(attributes)
     return error
 

@@ -106,7 +106,8 @@ def attempt(program: Program, number: int) -> tuple[bytes, bytes]:
         try:
             data = program.pickled(value)
         except Exception as error:
-            raise TypeError(f"the return value cannot be pickled: {error}") from None
+            kind = type(error) if type(error).__name__ == "PicklingError" else TypeError
+            raise kind(f"the return value cannot be pickled: {error}") from None
     except BaseException as error:
         return ERROR, describe(error)
     return RESULT, data
