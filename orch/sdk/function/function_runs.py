@@ -97,11 +97,19 @@ def start_map(
     return _start("map()", function, settings, owner, calls, min(max_parallel, len(calls)))
 
 
+def _with_caller_versions(settings: FunctionSettings) -> FunctionSettings:
+    if not settings.get("pip") or settings.get("requirements"):
+        return settings
+    from orch.sdk.launch.pins.caller_versions import with_caller_versions  # slow, and most functions do without
+
+    return {**settings, "pip": with_caller_versions(settings["pip"])}
+
+
 def prepare(method: str, settings: FunctionSettings) -> tuple[RunOptions, TaskEnvironment]:
     """The checked settings, and what the function's modules will find in the task."""
     if IN_CALL in os.environ and settings.get("cluster") is None and not cluster.is_named():
         raise BadRequest(nested_run_error(method))
-    run = options_of(settings)
+    run = options_of(_with_caller_versions(settings))
     global_sides.check_names(settings.get("globals"))
     environment = TaskEnvironment(
         names=run.variables.public,
