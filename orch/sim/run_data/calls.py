@@ -209,7 +209,12 @@ class Calls:
 
     async def _submit(self, job: _KeptJob, key: str) -> int | None:
         submission = Submission(key=key, arguments=key.encode() + self._rng.choice((b"", b"", LARGE)))
+        if key.endswith(("1", "2")):  # a batch, also when the key is repeated
+            submission = replace(submission, more_arguments=(submission.arguments,) * 2, count=3)
         grant = await self._ask(to_server.EXCHANGE_CALLS, job, submission=submission)
+        for position in grant.calls[1:]:
+            if job.keys.setdefault(position, key) != key:
+                raise Violation("lost call", f"{job.keys[position]} and {key} are both call {position} of {job.id}")
         return grant.calls[0] if grant.calls else None
 
     async def _await_outcome(self, job: _KeptJob, position: int) -> None:
@@ -273,12 +278,15 @@ class Calls:
         """Each attempt has a result of its own, so that a reader can tell a second outcome from the first."""
         outcomes: tuple[Outcome, ...] = ()
         while outcomes or ((alloc := self._state().alloc(worker)) is not None and not alloc.is_terminal):
-            exchange = Exchange(worker=worker, outcomes=outcomes, want=1, wait=WAIT_SECONDS)
+            exchange = Exchange(worker=worker, outcomes=outcomes, want=2, wait=WAIT_SECONDS)
             grant = await self._ask(to_server.EXCHANGE_CALLS, job, exchange=exchange)
             outcomes = ()
             if grant.calls:
                 await asyncio.sleep(self._rng.choice((0.0, 0.1, 1.0)))
-                outcomes = (Outcome(call=grant.calls[0], head=b"%s %d" % (grant.arguments, next(self._serials))),)
+                claims = zip(grant.calls, (grant.arguments, *grant.more_arguments), strict=True)
+                outcomes = tuple(
+                    Outcome(call=call, head=b"%s %d" % (data, next(self._serials))) for call, data in claims
+                )
             elif not grant.should_wait:
                 self._servers.trace(f"{worker} of {job.id} is dismissed")
                 self._servers.probes["idle worker dismissed"] += 1

@@ -122,12 +122,20 @@ class Case:
     def _function_settings(self):
         return {name: value for name, value in self.settings.items() if name != "max_parallel"}
 
+    @property
+    def _definition(self):
+        if self.option("executor"):
+            return ["import orch", f"executor = orch.Executor(1, **{self._function_settings!r})"]
+        return ["import orch", f"function = orch.function(work, **{self._function_settings!r})"]
+
+    def _submission(self, function="work"):
+        return f"executor.submit({function}, 0)" if self.option("executor") else "function.submit(0)"
+
     def _first_call(self):
         later = self.all("after_first_call")
         if "keep_warm" not in self.settings and not later:
             return []
-        remote = ["import orch", f"function = orch.function(work, **{self._function_settings!r})"]
-        remote.append("function.submit(0).result(600)")
+        remote = [*self._definition, f"{self._submission(self.option('first_function', 'work'))}.result(600)"]
         local = ["else:", "    work(0)"] if later else []
         return ["if 'ORCH_ADDR' in os.environ:", *(f"    {line}" for line in remote), *local, *later]
 
@@ -135,17 +143,16 @@ class Case:
         direct = ["item = int(os.environ.get('ORCH_ARRAY_INDEX', 0))", "probe.report(work(item))"]
         if self.form not in CALLS:
             return [*direct, self.option("ending", "")]
-        settings = self._function_settings
         workers = self.settings.get("max_parallel")
         is_defined = self._first_call() and not self.option("defines_again")
-        remote = [] if is_defined else ["import orch", f"function = orch.function(work, **{settings!r})"]
+        remote = [] if is_defined else self._definition
         if self.form == "map":
             remote += [
                 f"for seen in function.map({list(self.items)}, max_parallel={workers}).results(600):",
                 "    probe.report(seen)",
             ]
         else:
-            remote += ["run = function.submit(0)", "probe.report(run.result(600))"]
+            remote += [f"run = {self._submission()}", "probe.report(run.result(600))"]
         if "outputs" in self.settings:
             remote += ["print('Running as job', run.id, file=sys.stderr)", "run.download('.')"]
         return [

@@ -39,13 +39,29 @@ KINDS = {
     "neighbours": Kind(0, ("function",), (neighbours.shared_worker,), is_mixed=False),
     "edited code": Kind(0, ("function", "function", "map"), (callers.edited_code,), is_mixed=False),
     "kept state": Kind(0, ("function",), (callers.kept_state,), is_mixed=False),
+    "executor": Kind(
+        0,
+        ("function",),
+        (modules.state, modules.sharing, modules.code, callers.executor_after_another_function),
+        is_mixed=False,
+    ),
+    "executor's code": Kind(0, ("function",), (callers.edited_code, callers.executor), is_mixed=False),
+    "executor's state": Kind(0, ("function",), (callers.executor_state,), is_mixed=False),
+    "executor's neighbours": Kind(0, ("function",), (neighbours.shared_executor,), is_mixed=False),
 }
 WORKER_END_SEEDS = range(10_031, 1 << 64, 200)
 NEIGHBOUR_SEEDS = range(10_011, 1 << 64, 40)
 KEPT_SEEDS = range(10_000, 1 << 64, 20)
 EDITED_CODE_SEEDS = range(10_003, 1 << 64, 20)
 KEPT_STATE_SEEDS = range(10_007, 1 << 64, 20)
+EXECUTOR_SEEDS = {
+    range(10_013, 1 << 64, 20): "executor",
+    range(10_015, 1 << 64, 40): "executor's code",
+    range(10_017, 1 << 64, 40): "executor's state",
+    range(10_019, 1 << 64, 80): "executor's neighbours",
+}
 _KINDS_BY_SEED = {
+    **EXECUTOR_SEEDS,
     KEPT_SEEDS: "kept",
     EDITED_CODE_SEEDS: "edited code",
     KEPT_STATE_SEEDS: "kept state",

@@ -2,7 +2,14 @@
 
 import pytest
 
-from tests.sdk.launch.oracle.generate import EDITED_CODE_SEEDS, KEPT_SEEDS, KEPT_STATE_SEEDS, WORKER_END_SEEDS, generate
+from tests.sdk.launch.oracle.generate import (
+    EDITED_CODE_SEEDS,
+    EXECUTOR_SEEDS,
+    KEPT_SEEDS,
+    KEPT_STATE_SEEDS,
+    WORKER_END_SEEDS,
+    generate,
+)
 from tests.sdk.launch.oracle.report import check
 from tests.sdk.launch.oracle.testbed import open_testbed
 from tests.support.marks import needs_isolation
@@ -58,6 +65,7 @@ SAMPLE = (
     *EDITED_CODE_SEEDS[:6],
     *KEPT_STATE_SEEDS[:6],
     *WORKER_END_SEEDS[1:3],
+    *(seed for seeds in EXECUTOR_SEEDS for seed in seeds[:3]),
 )
 
 

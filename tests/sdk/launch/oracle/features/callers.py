@@ -1,5 +1,7 @@
 """What a program does between two calls: it edits or reloads its modules, and sets its globals again."""
 
+from dataclasses import replace
+
 from tests.sdk.launch.oracle.case import Feature
 
 SOURCE = """WEIGHT = {weight}
@@ -53,6 +55,25 @@ def edited_code(random, form):
         yield Feature("uploaded directory", False, settings={"working_dir": "."})
     if form == "function" and random.random() < 0.5:
         yield Feature("kept worker", settings={"keep_warm": "10m"})
+
+
+def executor(random, form):
+    yield Feature("executor", options={"executor": True})
+
+
+def executor_after_another_function(random, form):
+    """The workers run before the executor has seen the function, or before the program's changes."""
+    first = random.choice(["abs", "(lambda item: item)", "prepare", "work"])
+    yield Feature(
+        f"executor whose first call is of {first}", is_plain=False, imports=["def prepare(item): return item"],
+        settings={"keep_warm": "10m"}, options={"executor": True, "first_function": first},
+    )  # fmt: skip
+
+
+def executor_state(random, form):
+    """As `kept_state`. The executor stays, whatever the program sets again."""
+    for feature in kept_state(random, form):
+        yield replace(feature, notices=[], options={"executor": True})
 
 
 def kept_state(random, form):

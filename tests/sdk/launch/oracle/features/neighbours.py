@@ -1,4 +1,4 @@
-"""Calls that wait for one kept worker. Each gives its local value, whatever the calls before it do."""
+"""Calls that share a kept worker or an executor. Each gives its local value, whatever the calls before it do."""
 
 from tests.sdk.launch.oracle.case import Feature
 
@@ -41,6 +41,16 @@ def remote_values(actions, settings):
     return ["failed" if isinstance(value, orch.RemoteError) else value for value in values], stored
 
 
+def executor_values(actions, settings):
+    if "ORCH_ADDR" not in os.environ:
+        return local_values(actions)[0]
+    import orch
+
+    with orch.Executor(2, memory="128MiB", **settings) as executor:
+        futures = [executor.submit(act, action, data_for(action)) for action in actions]
+    return ["failed" if future.exception() else future.result() for future in futures]
+
+
 def stored_arguments(calls):
     names = (name for call in calls for name in call.client.get("/v1/blobs", job=call.id).data)
     return [name for name in names if "arguments" in name]
@@ -63,13 +73,21 @@ TROUBLES = {
 
 def shared_worker(random, form):
     """The program prints the calls' values, and the arguments that are still stored afterwards."""
+    yield _beside_trouble(random, "values")
+
+
+def shared_executor(random, form):
+    yield _beside_trouble(random, "executor_values")
+
+
+def _beside_trouble(random, function):
     label = random.choice(list(TROUBLES))
     troubles, settings = TROUBLES[label]
     before = random.choices(["quick", "blob"], k=random.randint(0, 2))
     after = random.choices(["quick", "blob"], k=random.randint(1, 3))
-    yield Feature(
+    return Feature(
         f"kept calls beside {label}",
         is_plain=troubles == ["raise"],  # the other troubles cost a process, and the next call says so
         files={"neighbours.py": PROGRAM},
-        changes=["import neighbours", f"print(neighbours.values({[*before, *troubles, *after]!r}, {settings!r}))"],
+        changes=["import neighbours", f"print(neighbours.{function}({[*before, *troubles, *after]!r}, {settings!r}))"],
     )
