@@ -219,6 +219,8 @@ esac
 ! is_needed stores || packages+=$'\n'"go golang-go"
 ! is_needed protocols || packages+=$'\n'$PROTOCOL_PACKAGES
 ! is_needed redis || packages+=$'\n'"redis-check-rdb redis-tools"
+! is_needed cpython_tests ||
+    packages+=$'\n'"/usr/lib/python3.11/test/test_concurrent_futures.py libpython3.11-testsuite"
 ! is_needed wine || packages+=$'\n'$WINE_PACKAGES
 
 version=$("$python" -c 'import sys; print(f"{sys.version_info[0]}.{sys.version_info[1]}")')

@@ -30,6 +30,8 @@ def executor(running):
         pool.shutdown(wait=False, cancel_futures=True)
     for job in running.cluster.jobs():
         job.stop()
+    for pool in made:
+        pool.shutdown()
 
 
 @pytest.fixture
@@ -149,6 +151,37 @@ def test_a_further_function_joins_the_workers_and_a_changed_global_reaches_the_n
     assert [future.result(TIMEOUT) for future in futures] == values
     assert [future.handle().position for future in futures] == [0, 1, 2, 3, 0]
     assert "starts new workers" in caplog.text
+
+
+def test_a_map_with_a_buffer_reads_ahead_only_so_far_and_cancels_what_is_not_read(executor, capsys):
+    numbers = iter(range(100))
+    pool = executor(1)
+    values = pool.map(lambda number: print(number) or time.sleep(number and 600), numbers, buffersize=4)
+    assert (next(numbers), next(values), next(numbers)) == (4, None, 6)
+    assert capsys.readouterr().out == "0\n"
+    values.close()
+    job = pool.submit(abs, 0).handle()
+    assert orch.JobHandle(job.client, job.id).progress().failed >= 1
+
+
+def test_a_setting_that_calls_cannot_share_gives_each_call_its_own_run(executor, tmp_path):
+    def write(text):
+        with open("out.txt", "w") as file:
+            return 1 / file.write(text)
+
+    with executor(1, outputs=["out.txt"]) as pool:
+        futures = [pool.submit(write, text) for text in ("ab", "", "never")]
+        assert futures[2].cancel()
+    assert (futures[0].result(), isinstance(futures[1].exception(), ZeroDivisionError)) == (0.5, True)
+    assert [path.read_text() for path in futures[0].handle().download(tmp_path)] == ["ab"]
+
+
+def test_an_interrupt_ends_the_wait_and_leaves_the_calls_running(executor, caplog):
+    with pytest.raises(KeyboardInterrupt), executor(1) as pool:
+        future = pool.submit(time.sleep, 600)
+        job_id = future.handle().id
+        raise KeyboardInterrupt
+    assert not future.done() and f"orch cancel {job_id}" in caplog.text
 
 
 def test_a_shutdown_cancels_the_calls_that_wait(executor):

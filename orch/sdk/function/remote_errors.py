@@ -8,6 +8,7 @@ from contextlib import suppress
 from typing import Any
 
 from orch.model.errors import OrchError
+from orch.task.calls.pickling import loads
 
 
 class RemoteError(OrchError):
@@ -30,18 +31,25 @@ def joined(own: BaseException, remote: RemoteError) -> RemoteError:
     """
     if isinstance(own, Exception) and not isinstance(own, StopIteration | StopAsyncIteration):
         with suppress(Exception):  # any class may reject a subclass, or need arguments of its own
-            return _copy_as(_joined_class(type(own)), own, remote)
+            kind: type = type(own)
+            return _copy_as(_joined_class(kind), own, remote)
     remote.__cause__ = own
     return remote
 
 
+def _rejoined(own: bytes, remote: RemoteError) -> RemoteError:
+    return joined(loads(own), remote)
+
+
 @functools.lru_cache(maxsize=256)
 def _joined_class(kind: type[Exception]) -> Any:
+    from orch.task.calls.picklers import dumps_exception  # slow, and most programs do without
+
     members = {
         "__module__": kind.__module__,
         "__qualname__": kind.__qualname__,
         "__str__": lambda error: str(error._parts[1]),
-        "__reduce_ex__": lambda error, _: (joined, error._parts),
+        "__reduce_ex__": lambda error, _: (_rejoined, (dumps_exception(error._parts[0]), error._parts[1])),
     }
     bases = (kind,) if issubclass(kind, RemoteError) else (kind, RemoteError)
     if issubclass(RemoteError, kind):
@@ -51,11 +59,11 @@ def _joined_class(kind: type[Exception]) -> Any:
 
 def _copy_as(kind: Any, own: Exception, remote: RemoteError) -> RemoteError:
     error: RemoteError = type(own).__new__(kind, *own.args)
-    error.args = own.args
-    attributes = {**vars(own), "traceback": remote.traceback, "call": remote.call, "_parts": (own, remote)}
+    attributes = {**vars(own), "args": own.args, "traceback": remote.traceback, "call": remote.call}
+    attributes["_parts"] = own, remote
     attributes.pop("__notes__", None)  # the traceback has them
     for name, value in attributes.items():
-        object.__setattr__(error, name, value)
+        object.__setattr__(error, name, value)  # the class may be frozen
     for base in type(own).__mro__:
         for name, slot in vars(base).items():
             if isinstance(slot, types.MemberDescriptorType) and getattr(own, name, None) is not None:

@@ -26,7 +26,7 @@ from orch.task.calls.pickling import loads
 log: Final = logging.getLogger("orch.sdk")
 
 
-def _raised(outcome: Outcome) -> BaseException | None:
+def raised_by(outcome: Outcome) -> BaseException | None:
     """None if the call has raised nothing, or if its exception cannot be unpickled here."""
     if not outcome.raised:
         return None
@@ -151,20 +151,11 @@ class OutcomeReader:
 
     def error(self, outcome: Outcome) -> RemoteError:
         """The failure of a call or of an item, which is also of the class of the exception that a call has raised."""
-        remote, own = self._remote_error(outcome), _raised(outcome)
+        remote, own = self.remote_error(outcome), raised_by(outcome)
         return remote if own is None else joined(own, remote)
 
-    def exception(self, outcome: Outcome) -> BaseException:
-        """The failure of a call as a process pool gives it: the very exception, with the traceback as its cause."""
-        from concurrent.futures.process import _RemoteTraceback  # slow; libraries look for this class
-
-        remote, own = self._remote_error(outcome), _raised(outcome)
-        if own is None:
-            return remote
-        object.__setattr__(own, "__cause__", _RemoteTraceback(str(remote)))  # the class may be frozen
-        return own
-
-    def _remote_error(self, outcome: Outcome) -> RemoteError:
+    def remote_error(self, outcome: Outcome) -> RemoteError:
+        """As `error`, but of no other class."""
         if outcome.item_index is not None:
             item = self.contents.item(outcome)
             message = f"item {item.index} of job {self.job_id!r} failed:\n{item.error}"

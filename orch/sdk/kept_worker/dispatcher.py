@@ -11,30 +11,35 @@ from __future__ import annotations
 
 import functools
 import itertools
+import logging
 import math
 import sys
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import CancelledError, Future, InvalidStateError
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from typing import Any, Final, final
 
-from orch.model.errors import Forbidden, NotFound, OrchError, Unavailable
+from orch.model.errors import Forbidden, NotFound, OrchError, SystemFailure, Unavailable
 from orch.model.runs.calls import MAX_BATCH, Outcome
-from orch.sdk.function.call_output import is_watched
+from orch.model.spec.python.run_settings import FunctionSettings
 from orch.sdk.function.results import OutcomeReader, RemoteError
 from orch.sdk.function.sweeps import end_of
 from orch.sdk.jobs.handle import JobHandle
+from orch.sdk.jobs.interrupts import continues
 from orch.sdk.jobs.job_text import evidence
 from orch.sdk.kept_worker import submissions
-from orch.sdk.kept_worker.executor_code import PickledCall, WorkerCode
-from orch.sdk.kept_worker.kept_call import KeptCall, OutputCursor
+from orch.sdk.kept_worker.call_ends import WorkerLost, failure_of, show_output
+from orch.sdk.kept_worker.executor_code import ExecutorCode, PickledCall, WorkerCode
+from orch.sdk.kept_worker.kept_call import KeptCall
 from orch.sdk.kept_worker.leases import Lease
 from orch.sdk.launch.retries import NO_DEADLINE, RETRY_SECONDS, patiently
 from orch.task.calls import heads
+
+log: Final = logging.getLogger("orch.sdk")
 
 LINGER_SECONDS: Final = 0.5
 """How long a thread waits for more work. It is also the most by which `Future.running` lags."""
@@ -42,13 +47,12 @@ THREAD_NAME: Final = "orch-executor"
 _CANCELLED: Final = heads.inline(f"{heads.CANCELLED}\n".encode())
 
 
-@final
 class CallFuture[T](Future[T]):
     """The future of an executor's call."""
 
-    def __init__(self, dispatcher: Dispatcher) -> None:
+    def __init__(self, dispatcher: Dispatcher | None) -> None:
         super().__init__()
-        self._dispatcher: Dispatcher | None = dispatcher
+        self._dispatcher = dispatcher
         self._call: PickledCall | None = None
         """Until the call is stored."""
         self._job: JobHandle | None = None
@@ -114,7 +118,8 @@ class _Job:
 class Dispatcher:
     """Of one executor. Whoever takes a future from `_unsent` or from its job, under the lock, ends that future."""
 
-    def __init__(self, max_workers: int) -> None:
+    def __init__(self, settings: FunctionSettings, max_workers: int) -> None:
+        self._code = ExecutorCode(settings, max_workers)
         self._max_workers = max_workers
         self._changed = threading.Condition()
         self._unsent: deque[CallFuture[Any]] = deque()
@@ -128,19 +133,21 @@ class Dispatcher:
         self._failed_starts = 0
         self._has_sender = False
         self.is_closed = False
+        self.is_abandoned = False
 
-    @property
-    def is_idle(self) -> bool:
-        return not self._unfinished
-
-    def add(self, call: PickledCall) -> CallFuture[Any]:
+    def submit(self, function: Callable[..., Any], args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> CallFuture[Any]:
         """Raises: RuntimeError after `close`."""
+        self._check_open()
         future: CallFuture[Any] = CallFuture(self)
-        future._call = call
+        try:
+            future._call = self._code.pickle(function, args, kwargs, checks_files=not self._unfinished)
+        except Exception as error:  # any class may raise anything while it is pickled
+            future._end(None, error)
+            return future
         with self._changed:
-            self.check_open()
+            self._check_open()
             if not self._has_sender:
-                _start_thread(self._send_all)
+                start_thread(self._send_all)
                 self._has_sender = True
             self._unsent.append(future)
             self._unfinished += 1
@@ -148,13 +155,7 @@ class Dispatcher:
                 self._changed.notify_all()
         return future
 
-    def rejected(self, error: Exception) -> CallFuture[Any]:
-        """The future of a call that cannot be sent."""
-        future: CallFuture[Any] = CallFuture(self)
-        future._end(None, error)
-        return future
-
-    def check_open(self) -> None:
+    def _check_open(self) -> None:
         if self.is_closed:
             raise RuntimeError("cannot schedule new futures after shutdown")
 
@@ -162,19 +163,33 @@ class Dispatcher:
         """Take no further call. The workers leave after the last call."""
         with self._changed:
             self.is_closed = True
-            futures = [*self._unsent, *(future for job in self._jobs for future in job.futures.values())]
+            if cancels:  # as in Python's own executors, a call that finds an idle worker starts
+                self._changed.wait_for(self._has_offered_call, LINGER_SECONDS)
+            futures = [*(future for job in self._jobs for future in job.futures.values()), *self._unsent]
             if not self._has_sender and any(job.is_open for job in self._jobs):
-                _start_thread(self._send_all)
+                start_thread(self._send_all)
                 self._has_sender = True
             self._changed.notify_all()
         if cancels:
             self.cancel(futures)
+
+    def _has_offered_call(self) -> bool:
+        """Whether the workers have been sent a call, as far as there are workers and calls."""
+        return self._next_call() is None or all(job.futures or not job.is_open for job in self._jobs)
 
     def join(self) -> None:
         """Wait until all futures have ended, and their callbacks have run. A callback would wait for itself."""
         if threading.current_thread().name != THREAD_NAME:
             with self._changed:
                 self._changed.wait_for(lambda: not (self._unfinished or self._ending))
+
+    def abandon(self) -> None:
+        """After an interrupt: say which jobs continue, and let the program exit without its calls."""
+        with self._changed:
+            jobs = [] if self.is_abandoned else [job.lease.job for job in self._jobs if job.futures]
+            self.is_abandoned = True
+        for job in jobs:
+            log.warning("The wait was interrupted, but %s", continues(job, "results()"))
 
     def await_stored(self, future: CallFuture[Any], timeout: float | None) -> None:
         with self._changed:
@@ -238,24 +253,32 @@ class Dispatcher:
     # --- sending ---------------------------------------------------------------------------------------------------
 
     def _send_all(self) -> None:
-        while True:
-            with self._changed:
-                self._changed.wait_for(self._has_work, LINGER_SECONDS)
-                call = self._next_call()
-                job = next((job for job in self._jobs if job.is_open), None)
-                is_outdated = job is not None and (job.code is not call.code if call else self.is_closed)
-                if call is None and not is_outdated:
-                    self._has_sender = False
-                    return
-                batch = self._take_batch(job) if job is not None and not is_outdated else []
-                has_room = self._room() > 0
-            if job is not None and is_outdated:
-                job.is_open = False
-                job.lease.end()
-            elif job is not None and batch:
-                self._send(job, batch)
-            elif call is not None and job is None and has_room:
-                self._start_job(call.code)
+        while self._await_work():
+            self._send_next()
+
+    def _await_work(self) -> bool:
+        """False if the thread is to end."""
+        with self._changed:
+            self._changed.wait_for(self._has_work, LINGER_SECONDS)
+            has_job_to_close = self.is_closed and any(job.is_open for job in self._jobs)
+            self._has_sender = self._next_call() is not None or has_job_to_close
+            return self._has_sender
+
+    def _send_next(self) -> None:
+        """Close the job, send a batch, or start a job, as the next call needs."""
+        with self._changed:
+            call = self._next_call()
+            job = next((job for job in self._jobs if job.is_open), None)
+            is_outdated = job is not None and (job.code is not call.code if call else self.is_closed)
+            batch = self._take_batch(job) if job is not None and not is_outdated else []
+            has_room = self._room() > 0
+        if job is not None and is_outdated:
+            job.is_open = False
+            job.lease.end()
+        elif job is not None and batch:
+            self._send(job, batch)
+        elif call is not None and job is None and has_room:
+            self._start_job(call.code)
 
     def _next_call(self) -> PickledCall | None:
         while self._unsent and self._unsent[0]._call is None:
@@ -288,8 +311,9 @@ class Dispatcher:
             future._job, future._position = job.lease.job, position
             job.futures[position] = future
         if batch and not job.has_reader:
-            _start_thread(self._read_all, job)
+            start_thread(self._read_all, job)
             job.has_reader = True
+        self._changed.notify_all()
         return batch
 
     def _start_job(self, code: WorkerCode) -> None:
@@ -368,10 +392,17 @@ class Dispatcher:
 
     def _read(self, job: _Job, seconds: float) -> bool:
         """End the futures of the next outcomes. Returns whether there were outcomes."""
-        outcomes = {outcome.call: outcome for outcome in patiently(lambda: job.reader.read(seconds), NO_DEADLINE)}
+        read = functools.partial(job.reader.read, seconds)
+        try:
+            page = patiently(read)
+        except SystemFailure as error:
+            log.warning("the executor waits for the cluster, to read job %r: %s", job.lease.job.id, error)
+            page = patiently(read, NO_DEADLINE)
+        outcomes = {outcome.call: outcome for outcome in page}
         with self._ending_futures(functools.partial(_take, job, outcomes)) as futures:
-            for future in futures:
-                _end_with(future, outcomes[future._position], job)
+            futures.reverse()
+            while futures:  # a value that the program has dropped must not stay until the batch has ended
+                _end_with(futures.pop(), outcomes, job)
         with self._changed:
             for position in job.reader.page.running:
                 if position in job.futures:
@@ -386,10 +417,10 @@ class Dispatcher:
         with self._ending_futures(functools.partial(_take_stored, job, stored)) as futures:
             for future in futures:
                 message = f"call {future._position} of job {job.lease.job.id!r} did not finish: {reason}"
-                future._end(None, RemoteError(message, "", future._position))
+                future._end(None, WorkerLost(message, "", future._position))
 
 
-def _start_thread(work: Callable[..., None], *arguments: object) -> None:
+def start_thread(work: Callable[..., None], *arguments: object) -> None:
     threading.Thread(target=work, args=arguments, name=THREAD_NAME, daemon=True).start()
 
 
@@ -401,22 +432,21 @@ def _take_stored(job: _Job, stored: int) -> list[CallFuture[Any]]:
     return _take(job, [position for position in job.futures if position < stored])
 
 
-def _end_with(future: CallFuture[Any], outcome: Outcome, job: _Job) -> None:
+def _end_with(future: CallFuture[Any], outcomes: Mapping[int, Outcome], job: _Job) -> None:
+    outcome = outcomes[future._position]
     if outcome.is_error and outcome.head == _CANCELLED:
         future._end_cancelled()
         return
-    if outcome.output is not None and is_watched():
-        parts = (OutputCursor(job.lease.job, stderr=is_stderr).advance(outcome.output) for is_stderr in (False, True))
-        with suppress(OSError, ValueError):  # a stderr that cannot take the text must not fail the call
-            print(b"".join(parts).decode(errors="replace"), end="", file=sys.stderr, flush=True)
     value, error = None, None
     try:
         if outcome.is_error:
-            error = patiently(functools.partial(job.reader.exception, outcome), NO_DEADLINE)
+            remote = patiently(functools.partial(job.reader.remote_error, outcome), NO_DEADLINE)
+            error = failure_of(outcome, remote)
         elif heads.is_inline(outcome.head):
             value = job.reader.value(outcome)
         else:
             value = patiently(functools.partial(job.reader.value, outcome), NO_DEADLINE)
     except BaseException as failure:  # unpickling may even exit, and the other calls need this thread
         error = failure
+    show_output(job.lease.job, outcome)
     future._end(value, error)

@@ -8,6 +8,7 @@ import functools
 import itertools
 import math
 import os
+import sys
 import threading
 import time
 import weakref
@@ -19,14 +20,14 @@ from orch.model.spec.python.run_settings import FunctionSettings, rejected_by
 from orch.model.values import DEFAULT_PARALLEL
 from orch.sdk.function import function_runs
 from orch.sdk.kept_worker.dispatcher import CallFuture, Dispatcher
-from orch.sdk.kept_worker.executor_code import ExecutorCode
+from orch.sdk.kept_worker.own_runs import OwnRuns
 from orch.sdk.launch.project.defaults import with_defaults
 from orch.task.calls import kept_state
 
 KEEP_WARM: Final = "60s"
 """An idle worker also leaves as soon as a waiting job needs its resources."""
 
-_dispatchers: Final[weakref.WeakSet[Dispatcher]] = weakref.WeakSet()
+_dispatchers: Final[weakref.WeakSet[Dispatcher | OwnRuns]] = weakref.WeakSet()
 _exiting: Final = threading.Event()
 
 
@@ -35,6 +36,7 @@ class Executor(concurrent.futures.Executor):
 
     Workers start as calls wait, and leave after `keep_warm` without a call. The settings are those of a function, and
     apply to each worker. `initializer(*initargs)` is a `setup` whose value is not passed to the calls.
+    With a setting that calls cannot share, such as `nodes` or `outputs`, each call is a run of its own.
     """
 
     def __init__(
@@ -52,20 +54,14 @@ class Executor(concurrent.futures.Executor):
             if not callable(initializer) or settings.get("setup") is not None:
                 raise TypeError("initializer must be a callable, and takes the place of setup")
             settings["setup"] = functools.partial(kept_state.initialize, initializer, tuple(initargs))
-        for name in rejected_by("kept worker"):
-            if settings.get(name):
-                raise TypeError(
-                    f"an executor's calls share their workers, so it takes no {name}: "
-                    f"orch.function(f, {name}=...).submit() gives a call a run of its own"
-                )
+        needs_own_runs = any(settings.get(name) for name in rejected_by("kept worker"))
         settings = with_defaults(settings, "executor")
-        if settings.get("keep_warm") is None:
+        if settings.get("keep_warm") is None and not needs_own_runs:
             settings["keep_warm"] = KEEP_WARM
         function_runs.options_of(settings)
         function_runs.client_of(settings)  # an unreachable cluster is reported here, and `submit` does not wait
         self._max_workers = max_workers  # the name by which other libraries size their work
-        self._code = ExecutorCode(settings, max_workers)
-        self._dispatcher = Dispatcher(max_workers)
+        self._dispatcher = OwnRuns(settings, max_workers) if needs_own_runs else Dispatcher(settings, max_workers)
         _dispatchers.add(self._dispatcher)
 
     def submit[T](self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> CallFuture[T]:
@@ -75,12 +71,7 @@ class Executor(concurrent.futures.Executor):
         """
         if _exiting.is_set():
             raise RuntimeError("cannot schedule new futures after interpreter shutdown")
-        self._dispatcher.check_open()
-        try:
-            call = self._code.pickle(fn, args, kwargs, checks_files=self._dispatcher.is_idle)
-        except Exception as error:  # any class may raise anything while it is pickled
-            return self._dispatcher.rejected(error)
-        return self._dispatcher.add(call)
+        return self._dispatcher.submit(fn, args, kwargs)
 
     def map[T](
         self,
@@ -108,13 +99,25 @@ class Executor(concurrent.futures.Executor):
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
         """Take no further call. `cancel_futures` cancels the calls that no worker has claimed."""
         self._dispatcher.close(cancels=cancel_futures)
-        if wait:
+        if not wait:
+            return
+        try:
             self._dispatcher.join()
+        except KeyboardInterrupt:
+            self._dispatcher.abandon()
+            raise
+
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        """Ctrl-C ends the processes of a local pool too. Here it ends only the wait."""
+        is_interrupted = kind is not None and issubclass(kind, KeyboardInterrupt)
+        self.shutdown(wait=not is_interrupted)
+        if is_interrupted:
+            self._dispatcher.abandon()
 
 
 def _values[T](
     owner: weakref.ref[Executor],
-    dispatcher: Dispatcher,
+    dispatcher: Dispatcher | OwnRuns,
     function: Callable[..., T],
     further_calls: Iterator[tuple[Any, ...]],
     futures: deque[CallFuture[T]],
@@ -139,11 +142,14 @@ def _submit_next[T](
 
 
 def _finish_calls() -> None:
-    """As with Python's own executors, the program exits only after its calls."""
+    """As with Python's own executors, the program exits only after its calls, unless it was interrupted."""
     _exiting.set()
     for dispatcher in list(_dispatchers):
+        if isinstance(getattr(sys, "last_exc", None), KeyboardInterrupt) and not hasattr(sys, "ps1"):
+            dispatcher.abandon()
         dispatcher.close()
-        dispatcher.join()
+        if not dispatcher.is_abandoned:
+            dispatcher.join()
 
 
 threading._register_atexit(_finish_calls)  # type: ignore[attr-defined]  # `atexit` runs after thread pools have closed

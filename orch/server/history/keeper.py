@@ -420,11 +420,12 @@ class HistoryKeeper:
             return None
         return replace(
             page,
-            outcomes=tuple(failures.values()),
+            outcomes=tuple(replace(failure, raised=b"", output=None) for failure in failures.values()),
             cancelled=tuple(cancelled),
             cursor="",
             has_more=False,
             claimed=0,
+            running=(),
             trouble="",
             is_idle=False,
         )
