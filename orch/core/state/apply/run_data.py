@@ -14,6 +14,7 @@ from orch.core.state.rows.tables import Tables
 from orch.core.state.run_data import stored
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.snapshots.undone_exits import is_undone_exit, undone_exits
+from orch.core.state.snapshots.undone_logs import undone_logs
 from orch.core.state.workloads import releases
 from orch.formats.run_data import archive_names
 from orch.model.command import JobDeregister, NamespaceDelete
@@ -310,6 +311,7 @@ def carry_over(before: Snapshot, view: Snapshot, rewound: Collection[Owner] = ()
     for name in sorted(before.rows(GARBAGE).keys() - needed):
         into.data_garbage.put(name)
     _carry_records(before, view, rewound, into=into)
+    _drop(undone_logs(before, view), "collected", view, into=into)
 
 
 def _may_be_unsent(chunk: Chunk) -> bool:

@@ -2,9 +2,11 @@
 
 from msgspec.structs import replace
 
+from orch.core.run_data.log_segments import Segment, record_name
 from orch.core.state.apply.run_data import carried_records
 from orch.core.state.run_data import stored
 from orch.model.command import EvalDelete, JobDeregister, JobRegister, StateRestore, VarApplyState
+from orch.model.jobs.job_history import LogTail
 from orch.model.run_data.names import PACKAGES_PREFIX, variable_path
 from orch.model.run_data.stored import FINAL_NUMBER, Content, DataCommit, DataRecord, DataSweep, Part, upload_name
 from orch.model.tenants.security import Namespace, StoredVariable
@@ -12,7 +14,7 @@ from tests.support import run_blocks
 from tests.support.cases import cases
 from tests.support.given_state import after, state_of, store_of, version
 from tests.support.snapshots import saved, upload
-from tests.support.state_commands import make_alloc
+from tests.support.state_commands import make_alloc, make_node
 
 FIRST, SECOND = "a" * 16, "b" * 16
 
@@ -133,6 +135,28 @@ def test_a_restore_keeps_the_last_files_of_a_rank_that_has_finished_in_a_later_s
     store = store_of(job, make_alloc("a", client_status="complete"), replace(earlier, index=20))
     state = after(store, StateRestore(upload_id="u", parts=upload(snapshot, into=store, size=1 << 20)))
     assert [one.index for one in stored.records(state).values()] == [20]
+
+
+ENDED = make_alloc("a", client_status="complete")
+
+
+@cases(
+    "present, node_status, is_run, is_dropped",
+    a_collected_allocation=([], "ready", False, True),
+    an_ended_run=([ENDED], "ready", True, True),
+    an_ended_task_whose_log_may_have_rotated=([ENDED], "ready", False, False),
+    an_allocation_that_still_runs=([make_alloc("a")], "ready", True, False),
+    a_lost_node=([], "down", True, False),
+)
+def test_a_restore_that_revives_an_allocation_drops_its_long_log_for(present, node_status, is_run, is_dropped):
+    tail = LogTail(alloc_id="a", task="t", kind="stdout", data=b"")
+    first, second = (record(record_name(tail, Segment(0, at, at + 1)), job_index=7) for at in (0, 1))
+    job = version(0, kind="batch", CreateIndex=7, Orch=run_blocks.script() if is_run else None)
+    node = replace(make_node(), id=ENDED.node_id, status=node_status)
+    snapshot = saved(store_of(job, node, make_alloc("a"), first))
+    store = store_of(job, node, *present, first, second)
+    state = after(store, StateRestore(upload_id="u", parts=upload(snapshot, into=store, size=1 << 20)))
+    assert len(stored.records(state)) == (0 if is_dropped else 2)
 
 
 def test_a_pruned_release_keeps_its_upload_until_its_last_replica_is_collected():
