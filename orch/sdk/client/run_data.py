@@ -26,6 +26,12 @@ def blob_content(client: Client, job: JobKey, name: str) -> Content:
     return msgspec.convert(reply.data, Content)
 
 
+def describe_generation(client: Client, job: JobKey, generation: str) -> protocol.JobData:
+    """With this generation, even if an earlier job with the same ID has stored it. Raises: NotFound."""
+    reply = client.get("/v1/run-data/describe", namespace=job[0] or None, job=job[1], generation=generation)
+    return msgspec.convert(reply.data, protocol.JobData)
+
+
 def resume(client: Client, job: JobKey, earlier_job_id: str, generation: str = "", *, has_after: bool = False) -> None:
     """Let a job that is not registered yet start from a generation of another job. Raises: NotFound."""
     source = {"source": earlier_job_id, "generation": generation or None, "after": has_after or None}

@@ -24,6 +24,7 @@ from orch.model.run_data.stored import JobKey
 from orch.model.runs.run_json import run_of
 from orch.model.values import SECOND
 from orch.sdk.client import api
+from orch.sdk.client.run_data import describe_generation
 from orch.sdk.client.sync_client import Client
 from orch.sdk.launch.downloads.checkout import decoded
 from orch.sdk.launch.downloads.download import download
@@ -131,9 +132,8 @@ class _Stored:
     def _read_generations(self) -> JobFiles:
         read = partial(read_ranks, self._remote)
         if wanted := self._wanted.generation:
-            return chosen_files(
-                find_generation([*self._data.generations, self._data.resume], wanted, self._job[1]), read
-            )
+            data = self._patiently(lambda: describe_generation(self._client, self._job, wanted))
+            return chosen_files(find_generation([*data.generations, data.resume], wanted, self._job[1]), read)
         if not self._data.generations:
             return JobFiles()
         versions = []

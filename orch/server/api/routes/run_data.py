@@ -24,7 +24,7 @@ from orch.core.state.run_data import stored
 from orch.core.state.workloads.job_history import collected_job
 from orch.model.errors import BadRequest, Conflict, DataLost, NotFound, Unavailable
 from orch.model.record import Record
-from orch.model.run_data.generations import StoredGeneration, by_slot, listed
+from orch.model.run_data.generations import StoredGeneration, by_slot, find_generation, listed
 from orch.model.run_data.stored import (
     DIGEST_BYTES,
     INPUT_NAME,
@@ -42,6 +42,7 @@ from orch.server.api.http.downloads import download_turn, send_bytes
 from orch.server.api.http.query import Query
 from orch.server.api.http.routes import call, raw
 from orch.server.api.routes.blobs import blob_owner, job_of
+from orch.server.api.runs.namesakes import earlier_generations
 from orch.server.server import Server
 
 SPACE: Final = re.compile(r"[0-9]{1,19}-[A-Za-z0-9-]{1,128}")
@@ -71,11 +72,17 @@ def _transfer(query: Query) -> protocol.Transfer:
 
 @call("/v1/run-data/describe", methods=("GET",), needs=permissions.READ_BLOBS, work=WorkClass.WAITING)
 async def describe(server: Server, query: Query) -> Any:
-    """The manifests of a job. The upload and its edits are shown only to a token that may read files."""
+    """The manifests of a job. The upload and its edits are shown only to a token that may read files.
+
+    With `generation`, the response has only that generation, which may be of an earlier job with this ID.
+    """
     job = job_of(query)
     data = await server.run_data.ask(protocol.DESCRIBE, protocol.Describe(job=job))
     if server.state().job(*job) is None and collected_job(server.state(), *job) is None:
         raise NotFound("job not found")
+    if wanted := query.text("generation"):
+        known = [*data.generations, data.resume, *earlier_generations(server.state(), job, query)]
+        data = replace(data, generations=(find_generation(known, wanted, job[1]),))
     if not permissions.may_read_upload(query):
         generations = [await _without_edits(server, generation) for generation in data.generations]
         resume = await _without_edits(server, data.resume)
@@ -91,7 +98,10 @@ async def describe(server: Server, query: Query) -> Any:
     work=WorkClass.WAITING,
 )
 async def list_generations(server: Server, query: Query) -> Any:
-    """The stored generations of the `job`, newest first for each of its tasks, also from history."""
+    """The stored generations of the `job`, newest first for each of its tasks, also from history.
+
+    The generations of earlier jobs with this ID follow.
+    """
     job = job_of(query)
     data = await server.run_data.ask(protocol.DESCRIBE, protocol.Describe(job=job))
     state = server.state()
@@ -107,7 +117,10 @@ async def list_generations(server: Server, query: Query) -> Any:
 
     def listing() -> object:
         slots = by_slot(data.generations) or [[]]
-        return msgspec.to_builtins([row for in_slot in slots for row in listed(in_slot, data.resume, size_of)])
+        rows = [row for in_slot in slots for row in listed(in_slot, data.resume, size_of)]
+        for in_slot in by_slot(earlier_generations(state, job, query)):
+            rows += [replace(row, is_default=False) for row in listed(in_slot, (), size_of)]
+        return msgspec.to_builtins(rows)
 
     return await server.run_data.on_thread(listing)
 
