@@ -23,7 +23,14 @@ def test_a_gang_counts_a_file_once_and_fails_if_its_ranks_differ(team):
     assert team.data.show("model").versions[0].size == sum(map(len, team.read("model").values())) == 5
 
 
-def test_readers_learn_that_a_version_has_the_file_of_only_one_allocation(team):
+def test_a_group_without_a_gang_publishes_nothing_if_its_allocations_differ(team):
+    job = team.submit("shards", "mkdir out; echo $NOMAD_ALLOC_INDEX > out/part", PUBLISH, group={"Count": 2})
+    assert "different contents to local/out/part" in failure(job)
+    assert team.data.list() == []
+
+
+def test_readers_learn_that_an_old_version_has_the_file_of_only_one_allocation(team, monkeypatch):
+    monkeypatch.setattr("orch.node.run_data.tasks.storer.check_group", lambda *_: None)  # as in release 0.6.0
     team.submit("shards", "mkdir out; echo $NOMAD_ALLOC_INDEX > out/part", PUBLISH, group={"Count": 2}).wait("complete")
     warning = "different versions of part, and model@1 has only one"
     assert warning in stderr(team, team.submit("read", "true", {"Inputs": ["model:local/in"]}))

@@ -103,7 +103,8 @@ def test_a_wrong_block_is_noticed(team, other, monkeypatch):
         other.read(f"{team.name}/images")
 
 
-def test_another_team_does_not_get_the_losing_file_of_a_rank(team, other):
+def test_another_team_does_not_get_the_losing_file_of_a_rank(team, other, monkeypatch):
+    monkeypatch.setattr("orch.node.run_data.tasks.storer.check_group", lambda *_: None)  # as in release 0.6.0
     script = "mkdir out; echo rank$NOMAD_ALLOC_INDEX > out/same"
     team.submit("ranks", script, {"Publish": ["model:local/out"]}, group={"Count": 2}).wait("complete")
     assert len(own_manifests(team.cluster.client, "model")) == 2

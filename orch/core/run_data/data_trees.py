@@ -84,7 +84,9 @@ def tree_entries(ranks: Sequence[Manifest], output: str = "") -> list[Entry]:
 
 def check_undeclared(ranks: Sequence[Manifest]) -> None:
     """As `check_ranks`, for the other files of a run whose outputs they are. Raises: BadRequest."""
-    if paths := contested([Manifest.plain(manifest.of(FileRole.UNDECLARED)) for manifest in ranks]):
+    # A download has each rank's version of a link, and tools make links such as `wandb/latest-run` on every node.
+    files = ([entry for entry in rank.of(FileRole.UNDECLARED) if entry.kind is Kind.FILE] for rank in ranks)
+    if paths := contested([Manifest.plain(entries) for entries in files]):
         raise BadRequest(
             f"several ranks have written different contents to {listed(paths)}: "
             "let one rank write each file, put the rank into the file's name, or name the file with -scratch"
@@ -100,8 +102,25 @@ def check_ranks(ranks: Sequence[Manifest], roots: Sequence[bytes], exempt: Seque
         )
 
 
+def check_checkpoints(ranks: Sequence[Manifest]) -> None:
+    """As `check_ranks`, for the one checkpoint that a gang's ranks share. Raises: BadRequest."""
+    try:
+        check_ranks(ranks, [rank.checkpoint for rank in ranks if rank.checkpoint])
+    except BadRequest as error:
+        raise BadRequest(f"{error}; with -restore-own-files, each rank has a checkpoint of its own") from None
+
+
+def check_allocations(exits: Sequence[Manifest], roots: Sequence[bytes]) -> None:
+    """As `check_ranks`, for a group without a gang. Each allocation has its own checkpoint and its own attempts."""
+    own_files = []
+    for manifest in exits:
+        entries = tuple(replace(entry, is_restored=False, creator=0) for entry in manifest.entries)
+        own_files.append(manifest.with_files({FileRole.WRITTEN: entries}))
+    check_ranks(own_files, roots, [manifest.checkpoint for manifest in exits if manifest.checkpoint])
+
+
 def contest_warning(name: str, ranks: Sequence[Manifest]) -> str:
-    """Empty unless the merged tree lacks what an allocation has written. `check_ranks` sees only a gang's ranks."""
+    """Empty unless the merged tree lacks what an allocation has written, as in a version of release 0.6.0."""
     if len(ranks) < 2 or not (paths := contested(ranks)):
         return ""
     return (

@@ -22,7 +22,7 @@ MAX_MANIFEST_BYTES: Final = 512 << 20
 """Nodes and servers read no larger manifest of an upload or a version, which has about 3.9 million files."""
 PACKED_BYTES: Final = 1 << 20
 """Files below this size share chunks."""
-_JOURNALS: Final = (b"-wal", b"-shm")
+JOURNALS: Final = (b"-wal", b"-shm")
 """What SQLite appends to a database's name in WAL mode. Only a rank that writes gets a rollback journal."""
 _BAD_COMPONENTS: Final = frozenset({b"", b".", b".."})
 
@@ -370,13 +370,13 @@ def _unmix_databases(ranks: Sequence[Manifest], *, into: dict[bytes, Entry]) -> 
 
     A rank gets a journal of its own just by opening the database, and that journal would hide the creator's commits.
     """
-    journals = (entry.path for manifest in ranks for entry in manifest.entries if entry.path.endswith(_JOURNALS))
+    journals = (entry.path for manifest in ranks for entry in manifest.entries if entry.path.endswith(JOURNALS))
     databases = sorted({path.rpartition(b"-")[0] for path in journals} & into.keys())
     by_rank = [{entry.path: entry for entry in manifest.entries} for manifest in ranks] if databases else []
     for database in databases:
         creator = into[database].creator if database in into else 0
         files = by_rank[creator - 1] if 0 < creator <= len(ranks) else {}
-        paths = [database, *(database + suffix for suffix in _JOURNALS)]
+        paths = [database, *(database + suffix for suffix in JOURNALS)]
         own = {path: replace(files[path], creator=creator) for path in paths if path in files}
         if database in own and own[database].kind is Kind.FILE and not all(one.is_restored for one in own.values()):
             for path in paths:
@@ -386,20 +386,29 @@ def _unmix_databases(ranks: Sequence[Manifest], *, into: dict[bytes, Entry]) -> 
 
 def contested(ranks: Sequence[Manifest]) -> list[bytes]:
     """The files that several ranks have written with different contents. `merge` keeps one version of each."""
-    digests: dict[bytes, bytes] = {}
-    written = (entry for manifest in ranks for entry in manifest.entries if not entry.is_restored)
-    paths = {entry.path for entry in written if digests.setdefault(entry.path, entry.digest) != entry.digest}
-    owned: dict[bytes, bytes] = {}  # with `restore_own_files`, each rank keeps its version through later attempts
+    written: dict[bytes, bytes] = {}
+    owned: dict[bytes, bytes] = {}  # a rank keeps its own version through later attempts
+    paths = set()
     for creator, manifest in enumerate(ranks, 1):
-        own = (entry for entry in manifest.entries if entry.creator == creator)
-        paths.update(entry.path for entry in own if owned.setdefault(entry.path, entry.digest) != entry.digest)
+        for entry in manifest.entries:
+            content = entry.digest
+            if entry.kind is Kind.SYMLINK:
+                content = manifest.linked_path(entry) or entry.target
+            if not entry.is_restored and written.setdefault(entry.path, content) != content:
+                paths.add(entry.path)
+            if entry.creator == creator and owned.setdefault(entry.path, content) != content:
+                paths.add(entry.path)
     return sorted(paths)
 
 
 def conflicting(ranks: Sequence[Manifest]) -> list[bytes]:
     """The `contested` files, without restored databases that have journals: a reader changes those files too."""
-    entries = (entry for manifest in ranks for entry in manifest.of(FileRole.WRITTEN, FileRole.DELETED))
-    paths = (entry.path for entry in entries if entry.creator)
-    databases = {path.rpartition(b"-")[0] for path in paths if path.endswith(_JOURNALS)}
-    restored = {database + suffix for database in databases for suffix in (b"", *_JOURNALS)}
+    entries = [entry for manifest in ranks for entry in manifest.of(FileRole.WRITTEN, FileRole.DELETED)]
+    of_earlier_attempts = {entry.path for entry in entries if entry.creator}
+    databases = set()
+    for journal in (entry.path for entry in entries if entry.path.endswith(JOURNALS)):
+        database = journal.rpartition(b"-")[0]
+        if of_earlier_attempts & {journal, database}:
+            databases.add(database)
+    restored = {database + suffix for database in databases for suffix in (b"", *JOURNALS)}
     return [path for path in contested(ranks) if path not in restored]

@@ -1,8 +1,8 @@
-"""Chooses the files that one rank restores in a gang with `restore_own_files`.
+"""Chooses the files that one rank of a gang restores.
 
-The rank's next part lists only what the rank has restored or written. So every file of the generation must go to some
-rank, or the next generation would lose that file. An entry's `creator` says to which rank: 1 more than the rank that
-wrote the file, or `_SHARED` for every rank that has the file.
+With `restore_own_files`, the rank's next part lists only what the rank has restored or written. So every file of the
+generation must go to some rank, or the next generation would lose that file. An entry's `creator` says to which rank:
+1 more than the rank that wrote the file, or `_SHARED` for every rank that has the file.
 
 Example: two ranks write `shard-0` and `shard-1`, and after a restart each rank gets its own shard. A run with three
 ranks then resumes. Each of the three gets both shards, as shared files, so that the program can shard them again.
@@ -16,10 +16,31 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from orch.core.run_data.manifest import Entry, FileRole, Kind, Manifest
+from orch.core.run_data.manifest import JOURNALS, Entry, FileRole, Kind, Manifest, contested
 
 _SHARED: Final = 0
 """The `creator` of a file that belongs to no single rank."""
+
+
+def with_own_versions(merged: Manifest, parts: Sequence[Manifest], rank: int) -> Manifest:
+    """All files of a generation, but the rank's own version of each file that several ranks have created."""
+    own = rank + 1
+    entries = {entry.path: entry for entry in merged.entries}
+    written = {entry.path: entry for entry in parts[rank].entries}
+    for path in contested(parts):
+        entry = written.get(path)
+        if entry is None or path not in entries or path.endswith(JOURNALS):
+            continue
+        is_new = not entry.is_restored and entry.creator == _SHARED
+        if not (is_new or entry.creator == own):
+            continue
+        # Another rank's journal would corrupt a database.
+        for member in (path, *(path + suffix for suffix in JOURNALS)):
+            if member in written:
+                entries[member] = replace(written[member], creator=own)
+            else:
+                entries.pop(member, None)
+    return merged.with_files({FileRole.WRITTEN: tuple(entries.values())})
 
 
 def own_part(merged: Manifest, parts: Sequence[Manifest], rank: int, ranks: int) -> Manifest:

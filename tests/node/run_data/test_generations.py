@@ -343,7 +343,6 @@ def test_the_rank_that_created_a_file_beats_a_rank_that_rewrote_its_restored_cop
         run.move()
     run.end()
     assert run.log() == "step-2 step-2\n"
-    assert "several nodes have written different versions of c/0, c/1, and" in run.log("stderr")
 
 
 def test_a_download_names_the_outputs_of_which_several_ranks_wrote_a_version(run, tmp_path):

@@ -5,8 +5,8 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
-from orch.core.run_data.manifest import Entry, FileRole, Manifest, contested, merge
-from orch.core.run_data.own_files import own_part
+from orch.core.run_data.manifest import Entry, FileRole, Manifest, conflicting, contested, merge
+from orch.core.run_data.own_files import own_part, with_own_versions
 from orch.model.errors import OrchError
 from tests.support.steered_run import GANG
 from tests.support.wait import wait_until
@@ -84,3 +84,22 @@ def test_only_a_gang_with_files_can_restore_its_own_files(run):
     with pytest.raises(OrchError, match="restore_own_files needs a gang"):
         run.start("", Orch={"RestoreOwnFiles": True})
     run.start("")
+
+
+def restored_by_rank(*parts):
+    ranks = [Manifest.plain(entries) for entries in parts]
+    trees = (with_own_versions(merge(ranks), ranks, rank) for rank in range(len(ranks)))
+    return [{entry.path: entry.digest for entry in tree.entries} for tree in trees]
+
+
+def test_a_rank_that_has_only_opened_a_database_gets_the_creators_journal():
+    creator = [Entry(b"db", digest=b"new", creator=1), Entry(b"db-wal", digest=b"commits")]
+    reader = [Entry(b"db", digest=b"old", creator=1, is_restored=True), Entry(b"db-wal", digest=b"empty")]
+    assert restored_by_rank(creator, reader) == [{b"db": b"new", b"db-wal": b"commits"}] * 2
+    assert conflicting([Manifest.plain(creator), Manifest.plain(reader)]) == []
+
+
+def test_a_ranks_own_database_never_meets_the_journal_of_another():
+    first = [Entry(b"db", digest=b"0")]
+    second = [Entry(b"db", digest=b"1"), Entry(b"db-wal", digest=b"commits")]
+    assert restored_by_rank(first, second) == [{b"db": b"0"}, {b"db": b"1", b"db-wal": b"commits"}]

@@ -132,12 +132,12 @@ class Runs:
         self.world.client.put("/v1/jobs", {"Job": document}, namespace=self.namespace)
         self.job = self.world.cluster.read(lambda state: state.job(self.namespace, name))
 
-    def place(self, hook=RunDataHook, **fields):
+    def place(self, hook=RunDataHook, *, is_gang=True, **fields):
         """A new attempt of the last submitted job: the task of each rank, before its start."""
         job = self.job
         members = [(group.name, index) for group in job.task_groups for index in range(group.count)]
         fields |= {"namespace": self.namespace, "job_version": job.version}
-        fields["gang"] = GangAttempt(number=1, size=len(members)) if len(members) > 1 else None
+        fields["gang"] = GangAttempt(number=1, size=len(members)) if is_gang and len(members) > 1 else None
         allocs = [
             make_alloc(os.urandom(8).hex(), job.id, name=f"{job.id}.{group}[{index}]", task_group=group, **fields)
             for group, index in members

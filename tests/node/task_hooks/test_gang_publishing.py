@@ -1,4 +1,4 @@
-"""What a gang publishes if its generations also have the ranks of a group that publishes nothing."""
+"""What the ranks of a gang, or the allocations of a group, publish together."""
 
 import pytest
 
@@ -46,7 +46,8 @@ def test_the_last_rank_of_the_group_states_the_size_beside(runs, have_others_exi
     a_published_directory=({"Publish": ["model:local/code/out"]}, {}, "out/rows", True),
     a_published_directory_beside_an_output=({"Publish": ["a:local/code/a"], **OUTPUT}, {}, "a/rows", True),
     an_output=(OUTPUT, {}, "out/rows", True),
-    a_checkpoint=({**CHECKPOINT, **OUTPUT}, {}, "c/state", False),
+    a_checkpoint=({**CHECKPOINT, **OUTPUT}, {}, "c/state", True),
+    a_checkpoint_of_each_rank=({**CHECKPOINT, **OUTPUT}, {"RestoreOwnFiles": True}, "c/state", False),
     an_output_that_is_the_checkpoint=({"Checkpoint": "local/code/out", **OUTPUT}, {}, "out/state", True),
     own_checkpoints=({"Checkpoint": "local/code/out", **OUTPUT}, {"RestoreOwnFiles": True}, "out/state", False),
 )
@@ -59,3 +60,42 @@ def test_the_last_rank_fails_for_good_if_ranks_differ_in(runs, options, job_opti
     assert first == ExitResult()
     assert (f"different contents to {path}: " in last.error, last.cannot_publish) == (fails, fails)
     assert last.is_successful != fails
+
+
+@cases("is_same", other_targets=False, the_same_file_by_each_ranks_absolute_path=True)
+def test_ranks_differ_in_a_link_with(runs, is_same):
+    tasks = runs.start_gang(OUTPUT)
+    for rank, task in enumerate(tasks):
+        task.write({f"out/{rank}": "weights"})
+        (task.code / "out/best").symlink_to(task.code / "out/0" if is_same else str(rank))
+    assert [task.exit().is_successful for task in tasks] == [True, is_same]
+
+
+def start_group(runs, options):
+    runs.submit(options, group={"Count": 2})
+    return [task.start() for task in runs.place(is_gang=False)]
+
+
+@cases(
+    "options, path, fails",
+    a_published_directory=({"Publish": ["model:local/code/out"]}, "out/rows", True),
+    an_output=(OUTPUT, "out/rows", True),
+    the_checkpoint_of_each=({"Checkpoint": "local/code/out/c", **OUTPUT}, "out/c/state", False),
+)
+def test_the_last_allocation_of_a_group_without_a_gang_fails_for_good_if_they_differ_in(runs, options, path, fails):
+    results = []
+    for index, task in enumerate(start_group(runs, options)):
+        task.write({path: str(index), "out/same": "equal", f"out/{index}": "own"})
+        results.append(task.exit())
+    first, last = results
+    assert first == ExitResult()
+    assert (f"different contents to {path}: " in last.error, last.cannot_publish) == (fails, fails)
+
+
+def test_the_files_of_a_failed_attempt_do_not_fail_another_allocation(runs):
+    failing, other = start_group(runs, OUTPUT)
+    failing.write({"out/vocabulary": "ha"})
+    failing.exit(1)
+    for task in (other, failing.start()):
+        task.write({"out/vocabulary": "half and half"})
+        assert task.exit() == ExitResult()

@@ -263,12 +263,17 @@ def test_each_rank_restores(runs, own_files, expected):
 
 
 @pytest.mark.parametrize("own_files", [False, True])
-def test_ranks_that_wrote_one_path_are_warned_unless_each_gets_its_own_version(runs, own_files):
+def test_ranks_that_wrote_one_path_each_get_their_own_version_in_all_later_attempts(runs, own_files):
     ranks = runs.start_gang(RestoreOwnFiles=own_files)
     for rank, task in enumerate(ranks):
         task.write({"c/state": str(rank)})
-        task.exit()
-    assert ("different versions of c/state" in runs.replace(*ranks)[0].stderr()) != own_files
+    for attempt in "ab":
+        for rank, task in enumerate(ranks):
+            task.write({f"c/step-{rank}": attempt})
+            task.exit()
+        ranks = runs.replace(*ranks)
+        assert [task.files()["c/state"] for task in ranks] == ["0", "1"]
+        assert "Warning" not in ranks[0].stderr()
 
 
 def test_after_a_change_of_the_number_of_ranks_each_rank_gets_all_files(runs):

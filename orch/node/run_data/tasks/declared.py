@@ -12,7 +12,7 @@ import msgspec
 from orch.core.run_data.tree import Paths, is_within
 from orch.formats import run_meta
 from orch.model.allocs.gang import rank_of
-from orch.model.jobs.job import Task
+from orch.model.jobs.job import BATCH, Task
 from orch.model.run_data.data_refs import ITEMS, inputs_of, published_by
 from orch.model.run_data.stored import Part
 from orch.model.runs.kinds import array_outputs, has_items, has_result, has_upload
@@ -101,6 +101,19 @@ def works_of(context: TaskContext) -> list[str]:
     return [hashlib.sha256(text).hexdigest() for text in texts]
 
 
+def _slot(owner: str, task: str) -> str:
+    return hashlib.sha256(f"{owner}/{task}".encode()).hexdigest()[:8]
+
+
+def group_slots(context: TaskContext) -> list[str]:
+    """The task's slot in each allocation of a batch job's group; empty for a gang and for workers."""
+    alloc, job = context.alloc.alloc, context.alloc.job
+    if alloc.gang is not None or job.type != BATCH or has_items(job):
+        return []
+    group = alloc.name.rpartition("[")[0]
+    return [_slot(f"{group}[{index}]/", context.name) for index in range(context.alloc.group.count)]
+
+
 def _slot_of(context: TaskContext) -> str:
     """What the generations of one task share with those of its replacements. A whole gang has one slot.
 
@@ -108,10 +121,10 @@ def _slot_of(context: TaskContext) -> str:
     """
     alloc = context.alloc.alloc
     if has_items(context.alloc.job):
-        return hashlib.sha256(f"{alloc.id}/{context.name}".encode()).hexdigest()[:8]
+        return _slot(alloc.id, context.name)
     node_id = alloc.node_id if context.alloc.job.type in ("system", "sysbatch") else ""
     owner = f"{alloc.name}/{node_id}" if alloc.gang is None else ""
-    return hashlib.sha256(f"{owner}/{context.name}".encode()).hexdigest()[:8]
+    return _slot(owner, context.name)
 
 
 def _member_of(context: TaskContext) -> int:

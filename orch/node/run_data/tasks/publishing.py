@@ -4,7 +4,8 @@ The servers make the candidates a version when the whole job succeeds (`core/sta
 cannot read manifests, so the node also works out the version's size.
 
 - After a successful exit, `commit_candidates` commits a record for each published name.
-- Ranks that have written different contents to one path fail the gang. `check_gang` checks the other outputs.
+- Ranks that have written different contents to one path fail the gang. `check_gang` checks the other outputs
+  and the checkpoint, and `check_group` the allocations of a group without a gang.
 - A published link into an input would lead nowhere for a reader, so `LinkedInputs` puts the input's files in its place.
 
 Example: a gang of two publishes `out/` as `model`. Rank 0 ends first, and commits its own files unchecked. Rank 1 then
@@ -23,14 +24,30 @@ from msgspec.structs import replace
 from orch.common.run_data.packing import Packer, Read, unpack
 from orch.common.run_data.transfer import Sender, read_ranks
 from orch.core.run_data import input_links, protocol
-from orch.core.run_data.data_trees import check_ranks, check_undeclared, published_tree, tree_entries
+from orch.core.run_data.current_files import first_part
+from orch.core.run_data.data_trees import (
+    check_allocations,
+    check_checkpoints,
+    check_ranks,
+    check_undeclared,
+    published_tree,
+    tree_entries,
+)
 from orch.core.run_data.manifest import Entry, Kind, Manifest, merge
 from orch.core.run_data.tree import shown
 from orch.model.errors import BadRequest
 from orch.model.run_data.data_refs import OutputRef, inputs_of
 from orch.model.run_data.named_data import candidate_name, size_writer
-from orch.model.run_data.stored import DataRecord
-from orch.node.run_data.tasks.declared import group_ranks, input_paths, keeps_all, part_of, published_paths
+from orch.model.run_data.stored import DataRecord, Part
+from orch.node.run_data.tasks.declared import (
+    group_ranks,
+    group_slots,
+    input_paths,
+    keeps_all,
+    part_of,
+    paths_of,
+    published_paths,
+)
 from orch.node.run_data.tasks.transfers import Transfer
 from orch.node.state.context import TaskContext
 
@@ -49,8 +66,30 @@ def check_gang(context: TaskContext, connect: Callable[[str], Transfer]) -> None
     has_own_checkpoints = options is not None and options.restore_own_files
     outputs = [path for part in parts for path in part.outputs]
     check_ranks(parts, outputs, [part.checkpoint for part in parts if has_own_checkpoints])
+    if not has_own_checkpoints:
+        check_checkpoints(parts)
     if keeps_all(context):
         check_undeclared(parts)
+
+
+def check_group(context: TaskContext, connect: Callable[[str], Transfer]) -> None:
+    """Check the outputs of a group without a gang, once its last task has succeeded. Raises: OrchError, OSError."""
+    slots = group_slots(context)
+    if len(slots) < 2:
+        return
+    with connect(_OWN_STORE) as transfer:
+        newest = {}
+        for generation in reversed(transfer.remote.describe().generations):
+            newest[first_part(generation).slot] = generation
+        exits = [newest[slot] for slot in slots if slot in newest and _is_success(context, first_part(newest[slot]))]
+        if len(exits) == len(slots):
+            manifests = read_ranks(transfer.remote, tuple(generation[0] for generation in exits))
+            check_allocations(manifests, paths_of(context.task).outputs)
+
+
+def _is_success(context: TaskContext, part: Part) -> bool:
+    """Whether a task of this job version has stored the part after a successful exit."""
+    return part.origin == "exit" and not part.is_stopped and part.job_version == context.alloc.job.version
 
 
 def commit_candidates(context: TaskContext, connect: Callable[[str], Transfer], own: Manifest) -> None:

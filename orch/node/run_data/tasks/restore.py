@@ -29,7 +29,7 @@ from orch.core.run_data.manifest import (
     contested,
     merge,
 )
-from orch.core.run_data.own_files import own_part
+from orch.core.run_data.own_files import own_part, with_own_versions
 from orch.core.run_data.protocol import JobData
 from orch.model.errors import BadRequest, DataLost, NotFound
 from orch.model.jobs.job import BATCH
@@ -280,10 +280,10 @@ class Restore:
         else:
             listing = dict(walk(context.directory, self._paths.roots))
             save_baseline(context, replace(self._earlier, listing=listing, restored=restored))
-        if len(parts) > 1 and (paths := contested(ranks)):
+        if len(ranks) != part_of(context).ranks and (paths := contested(ranks)):
             self._notices.tell(
-                f"Warning: several nodes have written different versions of {tree.listed(paths)}, and only one version "
-                "is restored. Let one rank write each file, or put the rank into the name"
+                f"Warning: several nodes have written different versions of {tree.listed(paths)}, and the number of "
+                "ranks has changed, so only one version is restored"
             )
         if has_files:
             origin = "the earlier run" if is_resume else "the previous attempt"
@@ -318,9 +318,11 @@ class Restore:
     ) -> tuple[Manifest, Generation]:
         """What this rank restores, and the records that name those files for other nodes."""
         options = self._context.alloc.job.orch
-        if not ranks or options is None or not options.restore_own_files:
-            return merged, generation
         part = part_of(self._context)
+        if not ranks or options is None or not options.restore_own_files:
+            if len(ranks) == part.ranks > 1:
+                return with_own_versions(merged, ranks, part.rank), generation
+            return merged, generation
         if len(ranks) == part.ranks:
             generation = (generation[part.rank],)
         else:

@@ -33,7 +33,7 @@ from orch.node.run_data.tasks.declared import (
     supplied_paths,
 )
 from orch.node.run_data.tasks.item_mark import Mark, read_mark
-from orch.node.run_data.tasks.publishing import check_gang, commit_candidates
+from orch.node.run_data.tasks.publishing import check_gang, check_group, commit_candidates
 from orch.node.run_data.tasks.snapshot import FileChanged, Snapshot
 from orch.node.run_data.tasks.transfers import Notices, Transfer
 from orch.node.run_data.tasks.undeclared import Undeclared, find_undeclared, unreadable_files
@@ -349,13 +349,14 @@ class Storer:
         return undeclared.without({path, *changed})
 
     def publish(self, gives_up: Callable[[float], bool]) -> None:
-        """After `store_final`: check a gang's outputs, and commit what is published. Raises: OrchError, OSError."""
+        """After `store_final`: check the outputs, and commit what is published. Raises: OrchError, OSError."""
         waiting_text = "The task has exited, and waits until its files can be published"
 
         def connect(namespace: str) -> Transfer:
             return Transfer(self._context, self._notices, waiting_text, gives_up, namespace=namespace)
 
         check_gang(self._context, connect)
+        check_group(self._context, connect)
         if published_paths(self._context.task):
             commit_candidates(self._context, connect, self._uploader.final_manifest)
 
