@@ -20,8 +20,10 @@ def state_name(state: Snapshot, job: Job, replicas: Replicas) -> str:
     """The endpoint's state in one word. An endpoint with only sick replicas is `starting`, and `sickness` explains."""
     if job.stop:
         return "stopped"
+    if release_failure(state, job, replicas):
+        return "failed"
     if not replicas.wanted:
-        return "failed" if release_failure(state, job, replicas) else "sleeping"
+        return "sleeping"
     return "ready" if replicas.healthy else "starting"
 
 

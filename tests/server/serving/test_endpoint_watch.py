@@ -210,7 +210,7 @@ async def test_an_endpoint_that_sleeps_after_its_release_has_failed_says_so(worl
         await world.execute(FailDeployment(deployment_id=world.live("chat")[0].deployment_id))
         description = "Deployment marked as failed - no stable job version to auto revert to"
         failure = (f"the last deployment has failed ({description}): see `orch job status chat`",)
-        assert (world.status().state, world.status().problems) == ("starting", failure)
+        assert (world.status().state, world.status().problems) == ("failed", failure)
     await world.run(15)
     assert (world.status().state, world.status().problems) == ("failed", failure)
     world.serve("chat", Check="/health")
