@@ -61,12 +61,12 @@ def world():
 
 @cases(
     "values, unfinished, finished",
-    all_by_submit_time=({}, "queued theirs mine", "old plain bad good"),
-    limited=({"unfinished": "1", "finished": "2"}, "queued", "old plain"),
+    all_by_submit_time=({}, "queued theirs mine", "plain bad good old"),
+    limited=({"unfinished": "1", "finished": "2"}, "queued", "plain bad"),
     none=({"unfinished": "0", "finished": "0"}, "", ""),
     all_namespaces=({"namespace": "*", "finished": "0"}, "foreign queued theirs mine", ""),
     another_namespace=({"namespace": "other"}, "foreign", ""),
-    mine=({"mine": "1"}, "queued mine", "old plain good"),
+    mine=({"mine": "1"}, "queued mine", "plain good old"),
     runs_by_creation=({"runs": "1"}, "theirs mine", "bad good old"),
     my_runs=({"mine": "1", "runs": "1"}, "mine", "good old"),
     my_last_finished_run=({"mine": "1", "runs": "1", "finished": "1"}, "mine", "good"),
@@ -87,12 +87,12 @@ def test_a_short_list_also_counts_the_jobs_beyond_its_limits(world):
 
 @cases(
     "values, ids",
-    worst_first_and_finished_last=({}, "queued theirs mine old plain bad good"),
-    mine=({"mine": "1"}, "queued mine old plain good"),
-    a_search=({"search": "D"}, "queued old plain bad good"),
+    worst_first_and_finished_last=({}, "queued theirs mine plain bad good old"),
+    mine=({"mine": "1"}, "queued mine plain good old"),
+    a_search=({"search": "D"}, "queued plain bad good old"),
     a_status=({"status": "succeeded"}, "plain good"),
     by_name=({"sort": "name"}, "bad good mine old plain queued theirs"),
-    oldest_first=({"sort": "-submitted"}, "good bad plain mine theirs queued old"),
+    oldest_first=({"sort": "-submitted"}, "old good bad plain mine theirs queued"),
 )
 def test_the_jobs_of_a_page(world, values, ids):
     page = finish(job_lists.job_page(world.state, query_of(**values), world.now))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 import time
+from collections import Counter
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
@@ -20,6 +21,7 @@ from orch.core.state.snapshot import Snapshot
 from orch.core.state.workloads.job_history import collected_job
 from orch.model.errors import BadRequest, Problem
 from orch.model.jobs.job import Job
+from orch.model.jobs.state import State
 from orch.model.record import Record
 from orch.model.spec.files.parse_file import api_document
 from orch.model.spec.files.to_hcl import to_hcl
@@ -90,16 +92,22 @@ def overview(state: Snapshot, query: Query) -> Found:
     """Counts and problems of the jobs and nodes that the caller may read."""
 
     problems: list[object] = []
+    counts = Counter[str]()
 
     def body() -> Steps[dict[str, object]]:
         of_jobs: dict[str, Any] = yield from job_lists.job_overview(state, query, time.time_ns())
         problems.extend(of_jobs["Problems"])
+        counts.update(of_jobs["Jobs"])
         return of_jobs | (yield from nodes.node_overview(state))
 
-    async def with_causes(server: Server) -> dict[str, object]:
-        return {"Problems": await live_rows.with_call_logs(server, state, query, problems)}
+    async def with_call_logs(server: Server) -> dict[str, object]:
+        idle = len(await live_rows.idle_jobs(server, state, None))
+        return {
+            "Jobs": counts + Counter[str]({State.RUNNING: -idle, State.IDLE: idle}),
+            "Problems": await live_rows.with_call_logs(server, state, query, problems),
+        }
 
-    return Found(body, state.index, more_fields=with_causes)
+    return Found(body, state.index, more_fields=with_call_logs)
 
 
 @read("/v1/ui/activity", needs=replace(_SEE_JOBS, shows=READ_JOB.shows))

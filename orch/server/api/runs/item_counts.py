@@ -27,11 +27,14 @@ async def item_fields(job: Job, server: Server) -> dict[str, object]:
 
 
 async def idle_fields(jobs: Sequence[Job], server: Server) -> dict[str, object]:
-    """The field `IdleJobs`: the namespaces and IDs of those of the jobs whose kept worker waits for a further call."""
+    """The field `IdleJobs`."""
+    return {"IdleJobs": await find_idle(jobs, server)}
+
+
+async def find_idle(jobs: Sequence[Job], server: Server) -> list[tuple[str, str]]:
+    """The namespaces and IDs of those of the jobs whose kept worker waits for a further call."""
     pages = await asyncio.gather(*(read_counts(job, server) for job in jobs))
-    return {
-        "IdleJobs": [(job.namespace, job.id) for job, page in zip(jobs, pages, strict=True) if page and page.is_idle]
-    }
+    return [(job.namespace, job.id) for job, page in zip(jobs, pages, strict=True) if page and page.is_idle]
 
 
 async def count_items(job: Job, server: Server) -> ItemCounts | None:

@@ -30,6 +30,7 @@ from orch.server.api.summaries.job_index import (
     user_of,
 )
 from orch.server.api.summaries.job_lists import Listed, newest_settled, with_statuses
+from orch.server.api.summaries.workload import submit_time_of
 
 
 class Wanted(NamedTuple):
@@ -97,7 +98,7 @@ def select(state: Snapshot, wanted: Wanted, now: int, *, most_collected: int | N
     counts.update(one.status for one in away)
     elsewhere = {(one.job.namespace, one.job.id) for one in away}
     rows = [one for one in rows if (one.job.namespace, one.job.id) not in elsewhere]
-    rows = sorted((*rows, *away), key=lambda one: -_age_key(one.job, wanted))
+    rows = sorted((*rows, *away), key=lambda one: -_age_key(state, one.job, wanted))
     if wanted.is_by_activity:
         rows.sort(key=lambda one: one.status in (State.QUEUED, State.CANNOT_FIT))
     finished = [one for one in rows if one.job.status == DEAD][: wanted.finished]
@@ -107,11 +108,11 @@ def select(state: Snapshot, wanted: Wanted, now: int, *, most_collected: int | N
     return Selection(unfinished, finished, counts, collected, sum(index.count(COLLECTED) for index in indexes))
 
 
-def _age_key(job: Job, wanted: Wanted) -> int:
-    """A stop renews a job's submit time, but must not make an old run the latest run or the newest of its name."""
+def _age_key(state: Snapshot, job: Job, wanted: Wanted) -> int:
+    """The latest run, and the newest job of a name, are those that were created last, whatever the clocks say."""
     if wanted.is_by_activity and job.status == DEAD:
         return job.modify_index
-    return job.create_index if wanted.word or wanted.is_runs else job.submit_time
+    return job.create_index if wanted.word or wanted.is_runs else submit_time_of(state, job)
 
 
 def _away_status(job: Job) -> str:

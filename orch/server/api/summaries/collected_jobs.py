@@ -34,7 +34,7 @@ from orch.server.api.summaries.job_index import job_indexes, newest_of
 from orch.server.api.summaries.job_lists import Collected, Listed, is_found, needs_every_job
 from orch.server.api.summaries.jobs import job_row
 from orch.server.api.summaries.paging import PAGE_SIZE, page_number
-from orch.server.api.summaries.workload import workload
+from orch.server.api.summaries.workload import submit_time_among, workload
 from orch.server.server import Server
 
 READ_SECONDS: Final = 2.0
@@ -77,7 +77,7 @@ def _label_of(record: FinalRecord) -> _Label:
         commit=commit_of(job),
         type=job.type,
         priority=job.priority,
-        submit_time=min(version.submit_time for version in record.versions),
+        submit_time=submit_time_among(job, record.versions),
         parent_id=job.parent_id,
         accessor=job.nomad_token_id,
     )

@@ -28,6 +28,7 @@ from orch.model.jobs.state import OF_OUTCOME, State
 from orch.model.runs.kinds import has_result
 from orch.model.values import MINUTE
 from orch.server.api.summaries.jobs import forget_health, job_condition
+from orch.server.api.summaries.workload import submit_time_of
 from orch.server.server import Server
 
 RECENT: Final = 10 * MINUTE
@@ -190,7 +191,8 @@ class JobIndex:
         if job is not None:
             of_job = yield from job_condition(state, job, now)
             status, healths = of_job.state, of_job.tally.counts
-            positions.append((Finished(status, bool(job.parent_id or job.parent_runs)), (job.submit_time, job_id)))
+            kind = Finished(status, bool(job.parent_id or job.parent_runs))
+            positions.append((kind, (submit_time_of(state, job), job_id)))
             if has_result(job):
                 positions.append((EndedRunsOf(user_of(job)), (job.modify_index, job_id)))
         elif (row := collected_job(state, self.namespace, job_id)) and row.outcome and row.record:

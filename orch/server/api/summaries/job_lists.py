@@ -3,20 +3,22 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
+from functools import partial
 from typing import Final, NamedTuple
 
 from orch.core.job_state.holders import Holders
 from orch.core.state.rows.steps import Steps, batches, finish
 from orch.core.state.snapshot import Snapshot
 from orch.model.jobs.job import DEAD, Job
-from orch.model.runs.kinds import has_upload
+from orch.model.jobs.state import State
+from orch.model.runs.kinds import has_upload, keeps_worker
 from orch.server.api.http.query import Query
 from orch.server.api.runs.labels import label_of
-from orch.server.api.summaries.job_index import Finished, JobIndex, job_indexes, newest_of, open_healths
+from orch.server.api.summaries.job_index import Finished, JobIndex, job_indexes, newest_of, open_healths, open_jobs
 from orch.server.api.summaries.jobs import ATTENTION, MAX_PROBLEMS, job_condition, job_row
 from orch.server.api.summaries.paging import PAGE_SIZE, ListPage, natural, page_number, page_of
-from orch.server.api.summaries.workload import workload
+from orch.server.api.summaries.workload import submit_time_of, workload
 
 NEWEST_FIRST: Final = ("", "status", "submitted")
 """The sort orders that the index has for settled jobs."""
@@ -40,10 +42,10 @@ class Collected(NamedTuple):
     unread: int = 0
 
 
-def _urgency(one: Listed) -> tuple[bool, int, int]:
+def _urgency(state: Snapshot, one: Listed) -> tuple[bool, int, int]:
     is_finished = one.job.status == DEAD
     rank = ATTENTION.index(one.status) if one.status in ATTENTION and not is_finished else len(ATTENTION)
-    return is_finished, rank, -one.job.submit_time
+    return is_finished, rank, -submit_time_of(state, one.job)
 
 
 def with_statuses(state: Snapshot, indexes: Sequence[JobIndex], jobs: Iterable[Job], now: int) -> Steps[list[Listed]]:
@@ -131,22 +133,31 @@ def _first_rows(
     return rows + settled, rest - Counter(one.status for one in settled)
 
 
-def job_page(state: Snapshot, query: Query, now: int, collected: Collected | None = None) -> Steps[ListPage]:
-    """A page of jobs. The row of a `collected` job has only its ID and its status."""
+def kept_workers(state: Snapshot, namespace: str | None, now: int) -> Steps[list[Job]]:
+    """The running jobs with a kept worker. Only the leader knows which of these are idle."""
+    indexes = yield from job_indexes(state, namespace, now)
+    found = yield from with_statuses(state, indexes, filter(keeps_worker, open_jobs(state, indexes)), now)
+    return [one.job for one in found if one.status == State.RUNNING]
+
+
+def job_page(
+    state: Snapshot, query: Query, now: int, collected: Collected | None = None, idle: Container[tuple[str, str]] = ()
+) -> Steps[ListPage]:
+    """A page of jobs. The row of a `collected` job has only its ID and its status. `idle` has namespaces and IDs."""
     collected = collected or Collected()
     indexes = yield from job_indexes(state, query.namespaces, now)
     if needs_every_job(query):
         rows, rest = (yield from _all_rows(state, query, indexes, now)), Counter[str]()
     else:
         rows, rest = yield from _first_rows(state, query, indexes, now)
-
+    rows = [Listed(one.job, State.IDLE) if (one.job.namespace, one.job.id) in idle else one for one in rows]
     holders = Holders(state)
 
     def show(listed: Listed) -> dict[str, object]:
         job = listed.job
         if state.job(job.namespace, job.id) is None:
             return {"ID": job.id, "Namespace": job.namespace, "Status": listed.status, "IsCollected": True}
-        return _row(state, query, job, now, holders) | workload(state, query, job)
+        return _row(state, query, job, now, holders) | workload(state, query, job) | {"Status": listed.status}
 
     current = [one for one in rows if _is_listed(query, one.status, is_child=_is_child(one.job))]
     return page_of(
@@ -154,12 +165,12 @@ def job_page(state: Snapshot, query: Query, now: int, collected: Collected | Non
         query,
         status=lambda one: one.status,
         orders={
-            "status": _urgency,
+            "status": partial(_urgency, state),
             "name": lambda one: natural(one.job.id),
             "namespace": lambda one: (one.job.namespace, one.job.id),
             "type": lambda one: (one.job.type, one.job.id),
             "priority": lambda one: -one.job.priority,
-            "submitted": lambda one: -one.job.submit_time,
+            "submitted": lambda one: -submit_time_of(state, one.job),
         },
         show=show,
         later=rest + Counter(collected.later),
@@ -186,7 +197,7 @@ def job_overview(state: Snapshot, query: Query, now: int) -> Steps[dict[str, obj
             if kind.status in ATTENTION:
                 troubled += [Listed(job, kind.status) for job in newest_settled(state, [(index, kind)], MAX_PROBLEMS)]
     shown, problems, holders = Counter[str](), [], Holders(state)
-    for job, status in sorted(troubled, key=_urgency):
+    for job, status in sorted(troubled, key=partial(_urgency, state)):
         shown[status] += 1
         if shown[status] <= MAX_PROBLEMS:
             problems.append(_row(state, query, job, now, holders))

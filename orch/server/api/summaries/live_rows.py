@@ -9,23 +9,29 @@ from typing import Any
 
 from orch.core.state.snapshot import Snapshot
 from orch.model.jobs.job import Job
+from orch.model.jobs.state import State
 from orch.server.api.http.lists import in_time_slices
 from orch.server.api.http.query import Query
 from orch.server.api.runs.causes import call_log_fields
+from orch.server.api.runs.item_counts import find_idle
 from orch.server.api.summaries.collected_jobs import READ_SECONDS, collected_row, find_collected
-from orch.server.api.summaries.job_lists import job_page
+from orch.server.api.summaries.job_lists import job_page, kept_workers
 from orch.server.server import Server
 
 
+async def idle_jobs(server: Server, state: Snapshot, namespace: str | None) -> set[tuple[str, str]]:
+    """The namespaces and IDs of the jobs whose kept worker waits for a further call."""
+    return set(await find_idle(await in_time_slices(kept_workers(state, namespace, time.time_ns())), server))
+
+
 async def with_call_logs(server: Server, state: Snapshot, query: Query, rows: Sequence[Any]) -> list[Any]:
-    """The rows with the status and the cause of each job's state record. A collected job's row stays as it is."""
+    """The rows with the cause of each job's state record. A collected job's row stays as it is."""
 
     async def completed(row: Any) -> Any:
         job = state.job(row["Namespace"], row["ID"])
-        if job is None:
+        if job is None or row["Status"] != State.FAILED:
             return row
-        fields = await call_log_fields(server, query, job, row["Status"])
-        return {**row, "Status": fields.get("State", row["Status"]), "Cause": fields.get("Cause", row["Cause"])}
+        return row | await call_log_fields(server, query, job, State.FAILED)
 
     return list(await asyncio.gather(*map(completed, rows)))
 
@@ -33,7 +39,8 @@ async def with_call_logs(server: Server, state: Snapshot, query: Query, rows: Se
 async def search_jobs(state: Snapshot, query: Query, server: Server) -> dict[str, object]:
     """A page of the current and the collected jobs. `Unread` counts those of which only the ID is known."""
     collected = await find_collected(server, state, query)
-    page = await in_time_slices(job_page(state, query, time.time_ns(), collected))
+    idle = await idle_jobs(server, state, query.namespaces)
+    page = await in_time_slices(job_page(state, query, time.time_ns(), collected, idle))
     rows = await with_call_logs(server, state, query, page["Items"])
     deadline = asyncio.get_running_loop().time() + READ_SECONDS
     for row in rows:

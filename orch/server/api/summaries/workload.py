@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from operator import attrgetter
 from typing import Final
 
@@ -59,10 +60,15 @@ def run_span(state: Snapshot, job: Job) -> tuple[int, int]:
 
 
 def submit_time_of(state: Snapshot, job: Job) -> int:
+    """The time that lists show and sort by."""
+    return submit_time_among(job, state.job_versions(job.namespace, job.id)) if job.version else job.submit_time
+
+
+def submit_time_among(job: Job, versions: Iterable[Job]) -> int:
     """A stop is no submission, and neither is a later version of a run."""
-    if not job.version or not (job.stop or has_result(job)):
+    if not (job.stop or has_result(job)):
         return job.submit_time
-    times = [version.submit_time for version in state.job_versions(job.namespace, job.id) if not version.stop]
+    times = [version.submit_time for version in versions if not version.stop]
     choose = min if has_result(job) else max
     return choose(times, default=job.submit_time)
 
