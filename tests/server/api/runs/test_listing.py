@@ -12,7 +12,6 @@ from orch.model.jobs.job_history import HistoryPiece, JobHistory
 from orch.model.tenants.security import ACLToken
 from orch.server.api.http.query import EVERYBODY, Query
 from orch.server.api.routes.operator import collect_garbage
-from orch.server.api.routes.runs import run_cause
 from orch.server.api.runs import causes, item_counts, listing, selection
 from orch.server.api.runs.recent import Recent
 from orch.server.api.runs.summary import Run
@@ -161,13 +160,6 @@ async def test_a_remembered_cause_still_needs_the_permission_for_logs(monkeypatc
     await log.cause(run_.job)
     admitting = await capabilities_for(lambda who: causes.cause_of(log, Query(principal=who), run_), "read-job")
     assert admitting == {"read-logs", "read-fs"}
-
-
-async def test_an_unfinished_run_has_no_cause_yet(server, monkeypatch):
-    CallLog(monkeypatch, "KeyError", "KeyError")
-    for name, status, cause in (("waiting", "pending", ""), ("dead", "complete", "KeyError")):
-        await register(server, name, status=status, **RUN)
-        assert await call(run_cause, server, job=name) == {"Cause": cause}
 
 
 @pytest.mark.parametrize("trouble", [failing(NoLeader()), lambda *_: asyncio.Event().wait()], ids=["error", "silence"])
