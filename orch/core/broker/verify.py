@@ -86,7 +86,7 @@ def verify_plan(
     accepted = _accept(snapshot, plan, (node_id for node_id in nodes if node_id not in dropped), ahead=ahead)
     return replace(
         accepted,
-        node_update=_without_stops(accepted.node_update, unreplaced),
+        node_update={**_without_stops(accepted.node_update, unreplaced), **_replaced_on(dropped, plan, accepted)},
         deployment=_placed_canaries_only(accepted, snapshot),
         rejected_nodes=rejected,
         refresh_index=refresh_index,
@@ -193,6 +193,16 @@ def _held_back(plan: Plan, rejected: Iterable[str]) -> tuple[set[str], set[str]]
                 dropped.add(previous.node_id)
                 unvisited.append(previous.node_id)
     return dropped, unreplaced
+
+
+def _replaced_on(dropped: Iterable[str], plan: Plan, accepted: PlanResult) -> ByNode:
+    """The stops on dropped nodes whose successors are accepted elsewhere. Without its stop, a slot would run twice."""
+    replaced = {alloc.previous_allocation for allocs in accepted.node_allocation.values() for alloc in allocs}
+    return {
+        node_id: stops
+        for node_id in sorted(dropped)
+        if (stops := tuple(stop for stop in plan.node_update.get(node_id, ()) if stop.id in replaced))
+    }
 
 
 def _without_stops(stops: ByNode, alloc_ids: set[str]) -> ByNode:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from orch.core.broker.apply import plan_command
 from orch.core.broker.loads import NodeLoads
@@ -33,6 +34,16 @@ def test_a_plan_can_use_the_capacity_that_it_frees() -> None:
     commit(cluster, plan(old))
     result = verify_plan(cluster.store.snapshot(), plan(make_alloc("new", "n1", cpu=900), stops=(old,)))
     assert result.rejected_nodes == ()
+
+
+def test_an_update_that_is_accepted_stops_its_predecessor_on_a_rejected_node() -> None:
+    cluster = Cluster(make_node("n1"), make_node("n2"))
+    old = make_alloc("old", "n1", cpu=400)
+    commit(cluster, plan(old, make_alloc("rival", "n1", cpu=500)))
+    successor = replace(make_alloc("new", "n2"), previous_allocation=old.id)
+    result = verify_plan(cluster.store.snapshot(), plan(successor, make_alloc("more", "n1", cpu=900), stops=(old,)))
+    assert (result.rejected_nodes, result.node_allocation) == (("n1",), {"n2": (successor,)})
+    assert [stop.id for stop in result.node_update["n1"]] == [old.id]
 
 
 def test_in_place_update_is_allowed_on_an_ineligible_node() -> None:
