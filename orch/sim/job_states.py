@@ -176,14 +176,15 @@ def _unfinished(job: Job, allocs: Sequence[Allocation], state: Snapshot) -> set[
 
 def _has_problem(job: Job, allocs: Sequence[Allocation]) -> bool:
     """Whether an allocation is sick or unreachable, or has failed and has no successor."""
-    last = {_slot(alloc, job): alloc for alloc in sorted(allocs, key=lambda alloc: alloc.create_index)}
+    oldest_first = sorted(allocs, key=lambda alloc: alloc.create_index)
+    last_index = {_slot(alloc, job): alloc.create_index for alloc in oldest_first}
     for alloc in filter(_is_live, allocs):
         if alloc.client_status == UNKNOWN and not alloc.next_allocation:
             return True
         is_unhealthy = alloc.deployment_status is not None and alloc.deployment_status.healthy is False
         if alloc.client_status != UNKNOWN and (is_unhealthy or alloc.failing_checks):
             return True
-    return any(_has_left_a_gap(alloc, job) for alloc in last.values())
+    return any(_has_left_a_gap(alloc, job) for alloc in allocs if alloc.create_index == last_index[_slot(alloc, job)])
 
 
 def _has_left_a_gap(alloc: Allocation, job: Job) -> bool:

@@ -36,6 +36,21 @@ def test_scaling_a_stopped_job_to_zero_does_not_make_it_succeed():
     assert rules_at(6)[outcome.last_started_version](world.job, world.state) is world.job
 
 
+def test_scaling_a_stopped_map_up_does_not_make_it_succeed():
+    world = play(StateWorld(KINDS["map"]), "tick", "scale 0", "halt", "scale 2", "tick")
+    assert outcome.job_outcome(world.state, world.job).status == "stopped"
+
+
+def test_garbage_collection_keeps_the_success_of_a_map_that_was_also_stopped():
+    world = play(StateWorld(KINDS["map"]), "tick", "finish a[1]", "crash a[0]", "tick", "scale 0", "halt", "collect")
+    assert outcome.shown_outcome(world.state, world.job).status == "complete"
+
+
+@pytest.mark.parametrize("seed", [805088328, 805088420, 805088510])
+def test_a_failure_counts_beside_another_allocation_of_its_plan_and_slot(seed):
+    assert violation_of(seed) == ""
+
+
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
 def test_the_model_finds_that(mutant):
     with mutant.planted():

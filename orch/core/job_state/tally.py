@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 from heapq import nlargest
+from itertools import chain
 from operator import attrgetter
 from typing import Final, NamedTuple
 
@@ -39,11 +40,15 @@ def tally_of(view: Snapshot, job: Job, now: int) -> Steps[Tally]:
     counts = Counter[str]()
     broken: list[Allocation] = []
     newest: dict[str, Allocation] = {}
+    twins: dict[str, list[Allocation]] = {}  # one plan can put a canary and a repair into one slot
     for batch in batches(view.allocs_by_job(job.namespace, job.id, any_create_index=False)):
         for alloc in batch:
             slot = alloc.name + alloc.node_id if by_node else alloc.name
             if slot not in newest or newest[slot].create_index < alloc.create_index:
                 newest[slot] = alloc
+                twins.pop(slot, None)
+            elif newest[slot].create_index == alloc.create_index:
+                twins.setdefault(slot, []).append(alloc)
             if not alloc.is_terminal:
                 status = health(alloc, now)
                 counts[status] += 1
@@ -51,7 +56,7 @@ def tally_of(view: Snapshot, job: Job, now: int) -> Steps[Tally]:
                     broken.append(alloc)
         if len(batch) == STEP:
             yield
-    for alloc in () if job.stop or is_sleeping(job) else newest.values():
+    for alloc in () if job.stop or is_sleeping(job) else chain(newest.values(), *twins.values()):
         if alloc.is_client_terminal and not alloc.next_allocation:
             status = health(alloc, now)
             if _is_lasting_failure(alloc, status, job):

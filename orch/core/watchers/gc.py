@@ -84,7 +84,16 @@ def old_evals(
     else:
         old = [alloc for alloc in allocs if is_old_alloc(alloc, job, cutoff=cutoff, now=now)]
     old = [alloc for alloc in old if not retention.keeps_alloc(alloc, job if may_run_again else None)]
+    if job is not None and not with_batch:
+        old = [alloc for alloc in old if not _records_end_of_items(alloc, job)]
     return len(old) == len(allocs), tuple(alloc.id for alloc in old)
+
+
+def _records_end_of_items(worker: Allocation, job: Job) -> bool:
+    """Whether the job's outcome may rest on this worker, as it does after a later stop or a scaling to 0."""
+    if worker.job_create_index != job.create_index or not worker.desired_transition.completes_job:
+        return False
+    return job.stop or not any(group.count for group in job.task_groups)
 
 
 def is_old_alloc(alloc: Allocation, job: Job | None, *, cutoff: int, now: int) -> bool:

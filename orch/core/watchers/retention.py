@@ -36,8 +36,6 @@ class Retention:
             return True
         if job is None or job.stop or alloc.next_allocation or alloc.job_create_index != job.create_index:
             return False
-        if alloc.desired_transition.completes_job and not any(group.count for group in job.task_groups):
-            return True  # it shows that the items had succeeded before the job was scaled to 0 workers
         if alloc.client_status == LOST and self._has_followup(alloc):  # its node may not have stopped it yet
             return True
         if job.type == SERVICE and alloc.client_status == FAILED and alloc.desired_status == RUN:

@@ -59,12 +59,12 @@ def job_outcome(view: Snapshot, job: Job) -> Outcome:
     hold = view.job_hold(job.namespace, job.id)
     if hold is not None and hold.failure and not job.stop:
         return Outcome(status=FAILED, reason=Reason.DEPENDENCY, message=hold.failure, exit_code=1)
-    if job.status == DEAD and has_items(job) and view.rule(was_scaled_to_zero)(view, job):
+    wanted = view.rule(last_started_version)(job, view)
+    if job.status == DEAD and has_items(job) and view.rule(was_scaled_to_zero)(view, wanted):
         return Outcome(status=STOPPED, reason=Reason.STOPPED, message="the job was scaled to 0 workers", exit_code=1)
     if job.status == DEAD and has_items(job) and have_all_items_ended(workers := _allocs_of_run(view, job)):
         return _outcome_after_items(job, failure_after_items(workers))
     slots = standing_allocs(view, job)
-    wanted = view.rule(last_started_version)(job, view)
     missing = _missing(view, wanted, len(slots)) and not (slots and view.rule(may_leave_slots_empty)(job))
     is_batch = job.type in (BATCH, SYSBATCH) and not job.is_template
     if is_batch and job.status == DEAD and hold is None and not missing and all(map(_has_succeeded, slots)):
@@ -136,9 +136,13 @@ def was_scaled_to_zero(view: Snapshot, job: Job) -> bool:
     """Whether the job has count 0, and had not succeeded before. A stored version keeps its last status."""
     if any(group.count for group in job.task_groups):
         return False
-    versions = (one for one in view.job_versions(job.namespace, job.id) if any(g.count for g in one.task_groups))
+    earlier = (one for one in view.job_versions(job.namespace, job.id) if one.version < job.version)
+    versions = (one for one in earlier if any(group.count for group in one.task_groups))
     last = max(versions, key=lambda one: one.version, default=None)
-    return last is None or last.status != DEAD or job_outcome(view, last).status != COMPLETE
+    if last is None:
+        return True
+    last = view.rule(last_started_version)(last, view)
+    return last.status != DEAD or job_outcome(view, last).status != COMPLETE
 
 
 def standing_allocs(view: Snapshot, job: Job) -> list[Allocation]:
