@@ -4,7 +4,7 @@ Functions of `orch` use the cluster that `orch.connect` named last. Without one 
 (`ORCH_ADDR`, `NOMAD_ADDR`), of the current context, of the Ray cluster that this program has joined, or on this
 machine. Each blocking method has a twin for `async` programs, with the suffix `_async`.
 
-- `cluster.py`    connects and submits job files; `runs.py` submits a run of any kind
+- `cluster.py`    connects and submits job files; `runs.py` submits a run of any kind, and `repeats.py` repeats one
 - `connection.py` finds the cluster, and remembers the cluster that was named last
 - `jobs/`         a submitted job of any kind
 - `script/`, `function/`, `array/`, `kept_worker/`, `endpoint/`: what is particular to each kind of run

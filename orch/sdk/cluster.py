@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import os
 import warnings
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -12,7 +11,6 @@ from typing import TYPE_CHECKING, Any, Final
 
 from orch.model.errors import BadRequest, JobFileError
 from orch.sdk.client.base import TLS
-from orch.sdk.client.environment import variable
 from orch.sdk.client.settings import Settings
 from orch.sdk.client.sync_client import Client
 from orch.sdk.connection import Connection, chosen, current_connection, open_client
@@ -146,11 +144,6 @@ def connect(
     cluster = Cluster(open_client(Settings(address=address, token=token, namespace=namespace, region=region, tls=tls)))
     chosen[:] = [cluster]
     return cluster
-
-
-def is_named() -> bool:
-    """Whether the program or its environment has named a cluster."""
-    return bool(chosen or variable(os.environ, "ADDR") or os.environ.get("NOMAD_UNIX_ADDR"))
 
 
 def current() -> Cluster:

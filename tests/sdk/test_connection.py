@@ -31,10 +31,8 @@ def no_cluster(monkeypatch):
 
 
 def test_the_environment_names_the_cluster_until_the_program_connects(space, monkeypatch, tmp_path):
-    assert not cluster.is_named()
     monkeypatch.setenv("ORCH_ADDR", space.client.address)
     monkeypatch.setenv("ORCH_NAMESPACE", space.name)
-    assert cluster.is_named()
     job = orch.run_command("true", working_dir=tmp_path)
     assert job.namespace == space.name and orch.job(job.id).client is job.client
     assert cluster.current() is cluster.current()
@@ -48,7 +46,6 @@ def test_a_job_and_a_call_are_found_in_another_namespace(space):
     space.register(Orch=run_blocks.kept_worker())
     space.client.put("/v1/calls/submit", {"Key": "a", "Arguments": "YQ=="}, job="run", namespace=space.name)
     orch.connect(space.client.address)
-    assert cluster.is_named()
     assert [orch.job("run", space.name, call=call).position for call in (None, 0)] == [None, 0]
 
 

@@ -17,8 +17,8 @@ from orch.cli.runs.run_placement import warn_if_unfit
 from orch.model.jobs.state import OWN_FAILURE
 from orch.model.spec.python.run_settings import RunSettings
 from orch.sdk.jobs.pinned_inputs import submission_lines
-from orch.sdk.launch.repeats import CHANGEABLE, repeat
 from orch.sdk.launch.settings.run_options import CODE
+from orch.sdk.repeats import CHANGEABLE, repeat
 from orch.sdk.script.piped_input import PipedInput
 
 _SETTINGS: Final = {name: flag for name, flag in flags_of(RunSettings).items() if name in CHANGEABLE}

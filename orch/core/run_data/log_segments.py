@@ -52,13 +52,6 @@ def record_name(tail: LogTail, segment: Segment) -> str:
     return _prefix(tail) + ".".join(str(int(number)) for number in segment)
 
 
-def alloc_of(record: DataRecord) -> str:
-    """The ID of the allocation of whose log the record is a segment; empty for any other record."""
-    if not record.name.startswith(SEGMENT_PREFIX):
-        return ""
-    return record.name.removeprefix(SEGMENT_PREFIX).partition(".")[0]
-
-
 def segments_in(records: Iterable[DataRecord], tail: LogTail) -> dict[Segment, DataRecord]:
     """The segments of this tail's log, among a job's records."""
     prefix = _prefix(tail)

@@ -17,11 +17,11 @@ from orch.sdk.launch.functions import bundle, global_sides
 from orch.sdk.launch.functions.arguments import Call
 from orch.sdk.launch.functions.module_state import TaskEnvironment
 from orch.sdk.launch.functions.withholding import withhold
+from orch.sdk.launch.import_guard import check_not_importing
 from orch.sdk.launch.settings.array_items import check_max_parallel
 from orch.sdk.launch.settings.run_checks import item_stop, timeout_seconds
 from orch.sdk.launch.settings.run_inputs import Volume
 from orch.sdk.launch.settings.run_options import RunOptions
-from orch.task.calls.standin import IN_CALL, nested_run_error
 from orch.task.plan import Plan
 
 if TYPE_CHECKING:
@@ -105,10 +105,9 @@ def _with_caller_versions(settings: FunctionSettings) -> FunctionSettings:
     return {**settings, "pip": with_caller_versions(settings["pip"])}
 
 
-def prepare(method: str, settings: FunctionSettings) -> tuple[RunOptions, TaskEnvironment]:
+def prepare(settings: FunctionSettings) -> tuple[RunOptions, TaskEnvironment]:
     """The checked settings, and what the function's modules will find in the task."""
-    if IN_CALL in os.environ and settings.get("cluster") is None and not cluster.is_named():
-        raise BadRequest(nested_run_error(method))
+    check_not_importing()
     run = options_of(_with_caller_versions(settings))
     global_sides.check_names(settings.get("globals"))
     environment = TaskEnvironment(
@@ -186,7 +185,7 @@ def _submit_to_kept_worker(
     from orch.sdk.kept_worker import kept_workers  # most programs do without
     from orch.sdk.launch.functions.fingerprint import settings_key
 
-    run, environment = prepare("submit()", settings)
+    run, environment = prepare(settings)
     setup = settings.get("setup")
     worker = owner.worker_for(settings_key(run, client_of(settings)), setup, kept_workers.KeptWorker)
     code, arguments = bundle.pickle_kept_call(

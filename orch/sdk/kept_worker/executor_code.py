@@ -27,7 +27,6 @@ from orch.sdk.launch.functions.bindings import WorkerBindings, prefix_calling
 from orch.sdk.launch.functions.bundle import ArgumentUses, Bundle
 from orch.sdk.launch.functions.code_watch import CodeWatch
 from orch.sdk.launch.functions.modules import FirstSources
-from orch.sdk.launch.import_guard import check_not_importing
 from orch.task.calls import kept_state, program, withheld
 
 log: Final = logging.getLogger("orch.sdk")
@@ -114,8 +113,7 @@ class ExecutorCode:
         return new_code
 
     def _pool_run(self, uses: ArgumentUses, name: str = "") -> PoolRun:
-        check_not_importing()  # here, because another thread starts the run
-        run, environment = function_runs.prepare("submit()", self._settings)
+        run, environment = function_runs.prepare(self._settings)
         code, _ = bundle.pickle_kept_call(
             kept_state.dispatch,
             ((), {}),

@@ -28,10 +28,6 @@ class OrchError(Exception):
 RemoteError = JobFileError = OrchError
 
 
-def nested_run_error(name: str) -> str:
-    return f"{name} cannot start a run, because this task has no socket of the Task API: name a cluster"
-
-
 def by_name(module: object, qualname: object) -> Any:
     """What an imported module has under this dotted name, or None."""
     if not isinstance(module, str) or not isinstance(qualname, str):

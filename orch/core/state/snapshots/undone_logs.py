@@ -6,9 +6,9 @@ would then pass for the start of the new log. Without those segments, history fe
 
 from __future__ import annotations
 
-from orch.core.run_data import log_segments
 from orch.core.state.run_data import stored
 from orch.core.state.snapshot import Snapshot
+from orch.model.jobs.job_history import SEGMENT_PREFIX
 from orch.model.nodes.node import DOWN
 from orch.model.run_data.stored import DataRecord
 from orch.model.runs.kinds import has_result
@@ -19,7 +19,14 @@ def undone_logs(before: Snapshot, restored: Snapshot) -> list[DataRecord]:
     if before.cluster_id != restored.cluster_id:
         return []
     records = stored.records(restored).values()
-    return [record for record in records if _is_fetched_again(log_segments.alloc_of(record), before, restored)]
+    return [record for record in records if _is_fetched_again(_alloc_of(record), before, restored)]
+
+
+def _alloc_of(record: DataRecord) -> str:
+    """The ID of the allocation of whose log the record is a segment; empty for any other record."""
+    if not record.name.startswith(SEGMENT_PREFIX):
+        return ""
+    return record.name.removeprefix(SEGMENT_PREFIX).partition(".")[0]
 
 
 def _is_fetched_again(alloc_id: str, before: Snapshot, restored: Snapshot) -> bool:
