@@ -141,7 +141,7 @@ def _start(
     calls: Sequence[Call],
     workers: int,
 ) -> JobHandle:
-    run, environment = prepare(method, settings)
+    run, environment = prepare(settings)
     uploaded = run.root if run.uploads_directory else None
     setup = settings.get("setup")
     code = bundle.pickle_calls(

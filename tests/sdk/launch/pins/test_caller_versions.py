@@ -20,7 +20,7 @@ def installed(tmp_path, monkeypatch):
 
 
 def pip_of(**settings):
-    return prepare("submit()", settings)[0].settings["pip"]
+    return prepare(settings)[0].settings["pip"]
 
 
 @pytest.mark.parametrize(
