@@ -76,7 +76,7 @@ def _check_keep_warm(settings: FunctionSettings) -> None:
 def start_call(function: Callable[..., Any], settings: FunctionSettings, owner: Owner, call: Call) -> JobHandle:
     if settings.get("keep_warm") is not None:
         return _submit_to_kept_worker(function, settings, owner, call)
-    return _start("submit()", function, settings, owner, [call], 1)
+    return _start(function, settings, owner, [call], 1)
 
 
 def start_map(
@@ -94,7 +94,7 @@ def start_map(
         if len(calls) == MAX_CALLS:
             raise BadRequest(f"map takes at most {MAX_CALLS} items; let each call handle a batch")
         calls.append((args, {}))
-    return _start("map()", function, settings, owner, calls, min(max_parallel, len(calls)))
+    return _start(function, settings, owner, calls, min(max_parallel, len(calls)))
 
 
 def _with_caller_versions(settings: FunctionSettings) -> FunctionSettings:
@@ -134,7 +134,6 @@ def _plan(settings: FunctionSettings, paths: Sequence[str], calls: int, workers:
 
 
 def _start(
-    method: str,
     function: Callable[..., Any],
     settings: FunctionSettings,
     owner: Owner,
