@@ -25,7 +25,7 @@ def exit_code_of(job: JobHandle, state: responses.JobState) -> int:
     if code is None:  # a service that has given up
         return OWN_FAILURE
     if state["State"] == State.FAILED and "Array" in run_of(job._get()):
-        return max((item.exit_code or 0 for item in job.items()), default=0) or code
+        return job._item_reader().highest_exit_code() or code
     return code
 
 
