@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 from orch.cli.command import JSON, TEMPLATE, Call, command, switch
 from orch.cli.display.render import moment, pairs, table
+from orch.cli.display.terminal import one_line
 from orch.cli.failure import Failure
 from orch.cli.flags import from_first
 from orch.cli.late_flags import reject_late_flags
@@ -122,9 +123,12 @@ def status(call: Call) -> None:
     if call.prints_data({**found, "Tokens": tokens}):
         return
     points = found["Points"] or ()
+    state = call.optional(api.get_state_job(found["Name"]))
+    cause = one_line(state["Cause"]) if state else ""
     rows = [
         ("Name", found["Name"]),
         ("State", found["State"]),
+        *([("Cause", cause)] if cause else []),
         *(("URL", url) for url in found["URLs"] or ()),
         ("Replicas", _replicas(found)),
         *(("Serving", _served(one)) for one in found.get("Serving") or ()),

@@ -173,13 +173,14 @@ def pki(tmp_path_factory):
     return directory
 
 
-def described(monkeypatch, **fields):
+def described(monkeypatch, cause="", **fields):
     """The endpoint `chat` of a cluster that is not asked."""
     counts = dict.fromkeys(("Healthy", "Count", "MinReplicas", "MaxReplicas", "Open", "Waiting"), 0)
     status = {"Name": "chat", "State": "ready", "URLs": ["https://chat"], "Check": "", "Points": None, "Problems": None}
     defaults = {"NeedsToken": False, "HasClusterCertificate": True}
     respond(monkeypatch, "/v1/endpoint/chat", status | counts | defaults | fields)
     respond(monkeypatch, "/v1/endpoint/chat/tokens", [])
+    respond(monkeypatch, "/v1/state/job/chat", {"Cause": cause})
 
 
 @cases(
@@ -202,10 +203,11 @@ def test_status_sums_the_last_hour_and_says_what_serves_and_why_requests_wait(ru
     serving = [{"JobVersion": 3, "Inputs": ["model@2"], "Replicas": 1}]
     load = {"Open": 4, "Waiting": 6, "WaitReason": "no room", "Problems": ["sick"]}
     counts = {"Healthy": 1, "Count": 2, "MinReplicas": 0, "MaxReplicas": 8}
-    described(monkeypatch, Points=points, Serving=serving, **load, **counts)
+    described(monkeypatch, "the release of version 4 has failed", Points=points, Serving=serving, **load, **counts)
     assert fields(run("endpoint", "status", "chat").out) == {
         "Name": "chat",
         "State": "ready",
+        "Cause": "the release of version 4 has failed",
         "URL": "https://chat",
         "Replicas": "1 of 2 (0..8)",
         "Serving": "job version 3, model@2 (1 replica(s))",
