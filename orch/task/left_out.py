@@ -8,12 +8,12 @@ from __future__ import annotations
 import re
 from collections.abc import Container, Iterable
 
-from .layout import HOME, LOCAL, OWN, OWN_MODULES
+from .layout import HOME, LOCAL, OWN_MODULES, OWN_NAMES
 
 HOME_PLACE = "home"
 PARENT_PLACE = "parent"
 """In a download: the directory with the files above the upload."""
-_OWN_FILES = rf"\A{LOCAL}/({re.escape(OWN)}|{OWN_MODULES})[^/]*"
+_OWN_FILES = rf"\A{LOCAL}/({'|'.join(map(re.escape, (*OWN_NAMES, *OWN_MODULES)))})"
 CONVERTED = ".orch-converted-"
 """Starts the name of orch's copy of a script with Windows's line ends."""
 _BY_PRODUCTS = (

@@ -9,6 +9,7 @@ import pytest
 
 import orch
 from orch.model.errors import BadRequest
+from orch.sdk.jobs.stored_files import files_note
 from tests.support.arrays import files
 from tests.support.projects import cli
 
@@ -72,12 +73,44 @@ def test_a_retried_call_starts_from_the_upload(settings, tmp_path):
     assert downloaded(job, tmp_path) == {"rows": b"row\n", "parent/rows": b"row\n"}
 
 
+@pytest.mark.parametrize("how", [{"reuse": True}, {"keep_warm": "1s"}], ids=["reuse", "kept"])
+def test_a_retried_call_of_a_lasting_process_starts_over(running, settings, tmp_path, how):
+    def append_row(number):
+        with Path(f"rows-{number}").open("a") as file:
+            file.write("row\n")
+        failed = Path(os.environ["NOMAD_ALLOC_DIR"], f"failed-{number}")
+        if not failed.exists():
+            failed.touch()
+            raise ValueError("diverged")
+
+    function = orch.function(append_row, retries=1, **how, **settings)
+    if "reuse" in how:
+        job = function.map(range(2), max_parallel=1)
+    else:
+        job = running.cluster.job([function.submit(number) for number in range(2)][-1].id)
+    assert downloaded(job, tmp_path) == {"rows-0": b"row\n", "rows-1": b"row\n"}
+    generations = re.findall(r"Item \d has left no checkpoint.* -generation[ =](\w+)", "\n".join(job.logs(stderr=True)))
+    job.download(tmp_path / "failed", generation=generations[1])
+    assert files(tmp_path / "failed") == {"rows-1": b"row\n"}
+
+
+@pytest.mark.parametrize("how", [{}, {"array": "0"}], ids=["command", "array"])
+def test_the_status_names_files_two_levels_above_the_upload(running, settings, tmp_path, how):
+    script = "cd ../..; mkdir -p data/processed; echo 1 | tee x data/processed/z tmp/a secrets/b"
+    job = orch.run_command("sh", "-c", script, **settings, **how)
+    job.wait("complete", TIMEOUT)
+    names = "../../data/processed/z, ../../x\n"
+    assert f"are not stored: {names}" in cli(running, tmp_path, "status", job.id).stdout
+    assert f"only on the node: {names}" in files_note(job.client, (job.namespace, job.id)) + "\n"
+
+
 OUTSIDE = """
 set -e
 mkdir -p home parent ../results ../tmp ../lib ../items ../packages ../bin
 for name in home/x parent/x ../home/x ../x ../results/model ../tmp/x ../lib/x ../items/x ../packages/x ../bin/x; do
     printf $name >> $name
 done
+for name in ../.orchard ../lib/orch_x; do printf $name >> $name; done
 ln -s ../results/model latest
 ln -s "$PWD/home/x" ../results/absolute
 """
@@ -86,7 +119,7 @@ PLACED = {
     "parent/x": b"parent/x",
     "home_/x": b"../home/x",
     **{f"parent_/{name}": f"../{name}".encode() for name in ("x", "results/model", "lib/x", "items/x")},
-    **{f"parent_/{name}": f"../{name}".encode() for name in ("packages/x", "bin/x")},
+    **{f"parent_/{name}": f"../{name}".encode() for name in ("packages/x", "bin/x", ".orchard", "lib/orch_x")},
     "latest": b"../results/model",
     "parent_/results/absolute": b"home/x",
 }

@@ -69,8 +69,9 @@ def test_calls_share_a_worker_and_their_results_outlive_the_caller(running, kept
 
 def test_a_call_is_retried_timed_out_and_cancelled_alone(kept, caplog):
     def work(action):
-        if action == "flaky" and not os.access("tried", os.F_OK):
-            open("tried", "w").close()
+        tried = os.environ["NOMAD_ALLOC_DIR"] + "/tried"
+        if action == "flaky" and not os.access(tried, os.F_OK):
+            open(tried, "w").close()
             os._exit(3)
         if action == "sleep":
             print("sleeping")

@@ -18,10 +18,10 @@ def fail():
 """
 
 
-def function(expression):
+def function(expression, *, takes_state=False):
     """A function of `number` that travels by value, as that of a script does."""
     names = {"__name__": "__main__"}
-    exec(f"{SOURCE}\ndef made(number=None):\n    return {expression}", names)
+    exec(f"{SOURCE}\ndef made({'state, ' * takes_state}number=None):\n    return {expression}", names)
     return names["made"]
 
 

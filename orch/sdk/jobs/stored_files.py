@@ -333,7 +333,9 @@ class _Stored:
 
 def _name_on_node(path: bytes) -> bytes:
     """As `local_path`, but a file above the upload has the path by which the run wrote it."""
-    is_above = path.startswith(b"local/") and not path.startswith((b"local/code/", b"local/home/"))
+    if not path.startswith(b"local/"):
+        return b"../../" + path
+    is_above = not path.startswith((b"local/code/", b"local/home/"))
     return b"../" * is_above + local_path(path)
 
 

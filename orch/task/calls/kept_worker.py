@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Any
 
+    from ..items.kept_space import KeptSpace
     from ..plan import Plan
 
 OUTPUT_BYTES = 32 << 10
@@ -212,10 +213,10 @@ class KeptClaims(Claims[Outcomes]):
 class KeptWorker(Worker):
     """Makes the calls that the caller adds to the job, in one process."""
 
-    def __init__(self, plan: Plan) -> None:
+    def __init__(self, plan: Plan, kept_space: KeptSpace | None = None) -> None:
         self._kept_process = KeptProcess(self._tick, plan["stop"])
         self._kept_claims = KeptClaims(self._kept_process)
-        super().__init__(plan, None, self._kept_process, self._kept_claims)
+        super().__init__(plan, None, self._kept_process, self._kept_claims, kept_space)
         self._exit_seconds = EXIT_SECONDS  # a waiting job may need the worker's resources
 
     def _output(self) -> dict[str, object] | None:

@@ -129,8 +129,11 @@ class WorkerLoop(Generic["A", "P", "U"]):
             if not attempt.has_failed or attempt.is_final or not retries_left or self._claims.is_cancelled:
                 return attempt
             retries_left -= 1
-            if self._space is not None:
-                self._space.prepare_retry(was_killed=process.was_killed)
+            self._prepare_retry(position)
+
+    def _prepare_retry(self, position: int) -> None:
+        if self._space is not None:
+            self._space.prepare_retry(was_killed=self._process.was_killed)
 
     def _record(self, position: int, attempt: A, written: Mapping[str, os.stat_result]) -> None:
         if self._claims.is_cancelled:

@@ -6,6 +6,7 @@ import atexit
 import contextlib
 import gc
 import importlib
+import io
 import os
 import select
 import signal
@@ -164,7 +165,15 @@ def flush() -> None:
             stream.flush()
 
 
-def run_child(connection: socket.socket, reports_imports: bool) -> NoReturn:
+def flush_files() -> None:
+    """`os._exit` would drop what calls have written to files that are still open."""
+    for found in gc.get_objects():
+        if type(found) in (io.TextIOWrapper, io.BufferedWriter, io.BufferedRandom):
+            with contextlib.suppress(OSError, ValueError):
+                found.flush()
+
+
+def run_child(connection: socket.socket, reports_imports: bool, flushes_files: bool) -> NoReturn:
     """Serve, and exit as an interpreter does, but without returning into the worker's code."""
     try:
         signal.set_wakeup_fd(-1)
@@ -177,6 +186,8 @@ def run_child(connection: socket.socket, reports_imports: bool) -> NoReturn:
             threading._shutdown()
         atexit._run_exitfuncs()
         flush()
+        if flushes_files:
+            flush_files()
     finally:
         os._exit(0)
 
@@ -219,6 +230,8 @@ class CallProcess:
         self._is_cancelled = False
         self.stops: list[int] = []
         """The signals that have asked the task to stop."""
+        self.flushes_files = False
+        """Whether calls may leave files open for later calls. The search for those delays the process's exit."""
         self._tick, self._preloads, self._imported = tick, preloads, b""
         self._pid, self._status, self._is_ready = 0, 0, False
         self._connection: socket.socket | None = None
@@ -261,7 +274,7 @@ class CallProcess:
             for unused in (ours, self._wakeup, self._waker):
                 unused.close()
             self._enter_child()
-            run_child(theirs, self._preloads)
+            run_child(theirs, self._preloads, self.flushes_files)
         self._pid, self._is_ready, self._preloads, self._imported = pid, False, False, b""
         for number in self.stops[:1]:
             os.kill(pid, number)
@@ -353,6 +366,11 @@ class CallProcess:
             else:
                 self._is_cancelled = self._tick()
         return readable
+
+    @property
+    def pid(self) -> int:
+        """0 without a process."""
+        return self._pid
 
     @property
     def was_killed(self) -> bool:

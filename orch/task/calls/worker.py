@@ -4,7 +4,7 @@ The rules of `loop.py` hold, where a call fails if it raises, crashes or times o
 
 - For another attempt at a run's only call, the worker exits. The node then restarts the task as it would a script's:
   from the upload, or from the checkpoint.
-- Each attempt gets a new process, unless the plan says `reuse`.
+- Each attempt gets a new process, unless the plan says `reuse`. Then only a retry whose files are undone gets one.
 """
 
 from __future__ import annotations
@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from ..items.item_space import ItemSpace
+    from ..items.kept_space import KeptSpace
     from ..plan import Plan
 
 EXIT_SECONDS = 5.0
@@ -64,16 +65,19 @@ class Worker(WorkerLoop[CallAttempt, CallProcess, Outcomes]):
         space: ItemSpace | None,
         process: CallProcess | None = None,
         claims: Claims[Outcomes] | None = None,
+        kept_space: KeptSpace | None = None,
     ) -> None:
         process = process or CallProcess(self._tick, preloads=space is not None, stop=plan.get("stop"))
         claims = claims or Claims(lambda: Outcomes(space.spool if space else None), skips_checkpoints=not space)
         super().__init__(claims, process, space, plan["retries"])
+        self._kept_space = kept_space
         self._has_restart_left = False
         if plan["calls"] == 1 and self._retries:
             self._has_restart_left = count_start() <= self._retries
             self._retries = 0
         self._timeout = plan["timeout"]
         self._reuses_process = plan["reuse"]
+        process.flushes_files = plan["reuse"]
         self._is_single_call = plan["calls"] == 1
         self._is_map = plan["calls"] > 1
         self._exit_seconds = self._timeout
@@ -110,6 +114,8 @@ class Worker(WorkerLoop[CallAttempt, CallProcess, Outcomes]):
 
     def _run_item(self, position: int) -> None:
         super()._run_item(position)
+        if self._kept_space is not None:
+            self._kept_space.end_call(self._process.pid)
         if self._give_up is not None:  # only now, because the call's files are reset first
             raise self._give_up
 
@@ -120,6 +126,12 @@ class Worker(WorkerLoop[CallAttempt, CallProcess, Outcomes]):
         if not self._reuses_process:
             self._process.close(self._timeout)
         return CallAttempt(kind, data)
+
+    def _prepare_retry(self, position: int) -> None:
+        super()._prepare_retry(position)
+        if self._kept_space is not None:
+            process = self._process
+            self._kept_space.undo_attempt(position, process.pid, self._close, was_killed=process.was_killed)
 
     def _unstarted(self, reason: str, *, was_killed: bool) -> CallAttempt:
         return CallAttempt(ERROR, f"{reason}\n".encode())

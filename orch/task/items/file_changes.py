@@ -1,6 +1,6 @@
 """Compares a worker's directories with their baseline. No link is followed, and no mount is entered.
 
-Paths are absolute and free of links. Call these methods only while no item's process is alive.
+Paths are absolute and free of links. Except for `advance`, no item's process may be alive during a method.
 """
 
 from __future__ import annotations
@@ -46,21 +46,22 @@ class Changes(NamedTuple):
     opened: list[str]
     """The directories of the baseline that were listed. Their modes may have changed."""
 
+    @property
+    def paths(self) -> set[str]:
+        """All that is new, changed or gone."""
+        return {*self.written, *self.lost}
+
 
 def is_within(path: str, roots: Iterable[str]) -> bool:
     return any(path == root or path.startswith(root + "/") for root in roots)
 
 
 class Baseline:
-    """The stamps of all that is below `roots`, except `excluded` and what starts with one of the `own_prefixes`.
+    """The stamps of all that is below `roots`, except `excluded`. Methods raise OSError."""
 
-    Methods raise OSError.
-    """
-
-    def __init__(self, roots: Sequence[str], excluded: Iterable[str], own_prefixes: tuple[str, ...] = ()) -> None:
+    def __init__(self, roots: Sequence[str], excluded: Iterable[str]) -> None:
         self.stamps: dict[str, Stamp] = {}
         self.excluded = set(excluded)
-        self._own_prefixes = own_prefixes
         self._roots = roots
         self._children: dict[str, set[str]] = {}
         self._devices = {os.lstat(root).st_dev for root in roots}
@@ -84,6 +85,19 @@ class Baseline:
         """All paths are as the baseline has them."""
         self._watcher.take()
         self._touched = set()
+
+    def advance(self) -> Changes:
+        """Return the changes, and make the present state the baseline."""
+        changes = self.changes() or Changes({}, [], [])
+        for path in changes.lost:
+            self.stamps.pop(path, None)
+            self._children.get(os.path.dirname(path), set()).discard(path)
+        for path in (*changes.opened, *changes.written):
+            with suppress(FileNotFoundError, NotADirectoryError):
+                self.accept(path)
+        # A running process may have written into a new directory before that was watched.
+        self._touched = {path for path, status in changes.written.items() if stat.S_ISDIR(status.st_mode)}
+        return changes
 
     def changes(self) -> Changes | None:
         """None if nothing has been touched. The owner gets full access to the directories that are listed."""
@@ -123,11 +137,11 @@ class Baseline:
         waiting = [(root, touched is None) for root in self._roots]
         while waiting:
             path, is_deep = waiting.pop()
-            if path in foreign or path.startswith(self._own_prefixes):
+            if path in foreign:
                 continue
             try:
                 status = os.lstat(path)
-            except FileNotFoundError:
+            except (FileNotFoundError, NotADirectoryError):
                 changes.lost.extend(self._tree(path))
                 continue
             before = self.stamps.get(path)
@@ -178,10 +192,10 @@ def _with_ancestors(paths: Iterable[str]) -> set[str]:
 
 
 def _list(directory: str, status: os.stat_result) -> list[str]:
-    """Empty for a directory that another user has closed to this task."""
+    """Empty for a directory that another user has closed to this task, or that is gone."""
     if status.st_mode & stat.S_IRWXU != stat.S_IRWXU:
-        with suppress(PermissionError):
+        with suppress(PermissionError, FileNotFoundError):
             os.chmod(directory, status.st_mode | stat.S_IRWXU)
-    with suppress(PermissionError):
+    with suppress(PermissionError, FileNotFoundError, NotADirectoryError):
         return [f"{directory}/{name}" for name in os.listdir(directory)]
     return []

@@ -33,9 +33,8 @@ class FileReset:
         state: str,
         uploaded: Mapping[str, Sequence[int]],
         fetch: Callable[[Sequence[str]], object],
-        own_prefixes: tuple[str, ...] = (),
     ) -> None:
-        self._baseline = Baseline(roots, excluded, own_prefixes)
+        self._baseline = Baseline(roots, excluded)
         self._state = state
         self._fetch = fetch
         self._copies: dict[str, str] = {}

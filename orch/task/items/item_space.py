@@ -29,7 +29,7 @@ from contextlib import suppress
 
 assert sys.platform != "win32"
 
-from ..layout import HOME, OWN  # noqa: E402
+from ..layout import HOME, OWN, OWN_NAMES  # noqa: E402
 from ..left_out import LeftOut  # noqa: E402
 from ..node_api import Rejected, ask_node  # noqa: E402
 from ..processes import kernel  # noqa: E402
@@ -68,7 +68,7 @@ class ItemSpace:
     """The directories, processes and shared memory that the items of one worker use in turns.
 
     For each item, call `begin`, then `prepare_retry` between its attempts, and then `finish`. `outputs` and
-    `checkpoint` are paths from the working directory, and `scratch` from the task's.
+    `checkpoint` are paths from the working directory, `scratch` from the task's, and `unwatched` from `local`.
     """
 
     def __init__(
@@ -79,6 +79,8 @@ class ItemSpace:
         checkpoint: str = "",
         reuse: bool = False,
         scratch: Sequence[str] = (),
+        has_checkpoints: bool = True,
+        unwatched: Sequence[str] = (),
     ) -> None:
         local = os.path.realpath(local)
         own = f"{local}/{OWN}"
@@ -101,7 +103,8 @@ class ItemSpace:
         self._position = 0
         self._index = 0
 
-        os.environ["ORCH_CHECKPOINT_DIR"] = self._checkpoint
+        if has_checkpoints:
+            os.environ["ORCH_CHECKPOINT_DIR"] = self._checkpoint
         with suppress(FileExistsError):
             os.makedirs(self._checkpoint)
         self._mark = _open_mark(f"{local}/{MARK_FILE}", f"{own}/running")
@@ -119,8 +122,8 @@ class ItemSpace:
         uploaded = {local + path.removeprefix("local"): stamp for path, stamp in stamps.items()}
         roots = [*self._own_directories(), *self._memory]
         cache = f"{local}/home/.cache"  # a model that one item has downloaded serves the next item too
-        excluded = [cache, f"{local}/{MARK_FILE}"]
-        self._files = FileReset(roots, excluded, f"{own}/baseline", uploaded, self._fetch_uploads, own_prefixes=(own,))
+        excluded = [cache, *(f"{local}/{name}" for name in (MARK_FILE, *OWN_NAMES, *unwatched))]
+        self._files = FileReset(roots, excluded, f"{own}/baseline", uploaded, self._fetch_uploads)
         self._reset_changes()  # those of the item during which the worker was killed
 
     def for_node(self, path: str) -> str:
@@ -171,7 +174,7 @@ class ItemSpace:
         """Have the node store the failed attempt's files, and undo them. What earlier items have left stays."""
         earlier = self._of_earlier_items
         # The attempt may have moved an earlier item's results into a file of its own.
-        has_taken_files = not earlier.issubset({*changes.written, *changes.lost})
+        has_taken_files = not earlier.issubset(changes.paths)
 
         def is_attempts(path: str) -> bool:
             return is_within(path, [*self._outputs, *self._memory]) or not (has_taken_files or path in earlier)

@@ -161,6 +161,7 @@ def test_only_the_marked_item_is_blamed_for_kills_of_its_worker(node, local, sta
     module=("local/lib/own/new", {}, False),
     file_above_the_upload=("local/results/new", {}, False),
     own_file=("local/.orch-starts", {}, True),
+    file_with_a_similar_name=("local/.orchard", {}, False),
     temporary_file=("tmp/new", {}, False),
     own_shared_memory=("shm/new", {"owns_shared_memory": True}, False),
     shared_memory_of_others=("shm/new", {}, True),

@@ -9,7 +9,7 @@ import os
 from collections.abc import Collection
 from contextlib import suppress
 from itertools import count
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from orch.core.run_data import restore_plan, tree
 from orch.core.run_data.manifest import Entry, Kind
@@ -17,11 +17,9 @@ from orch.model.runs.kinds import has_upload
 from orch.node.run_data.host.scanner import Cursor, walk
 from orch.node.run_data.tasks.baseline import load_baseline
 from orch.node.run_data.tasks.declared import paths_of, supplied_paths
-from orch.node.run_data.tasks.undeclared import CODE, HOME, written_roots
+from orch.node.run_data.tasks.undeclared import CODE, HOME, SET_ASIDE, written_roots
 from orch.node.state.context import TaskContext
 from orch.task.left_out import LeftOut
-
-SET_ASIDE: Final = "earlier-attempts"
 
 
 class Cleared(NamedTuple):

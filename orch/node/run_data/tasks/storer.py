@@ -36,7 +36,7 @@ from orch.node.run_data.tasks.item_mark import Mark, read_mark
 from orch.node.run_data.tasks.publishing import check_gang, check_group, commit_candidates
 from orch.node.run_data.tasks.snapshot import FileChanged, Snapshot
 from orch.node.run_data.tasks.transfers import Notices, Transfer
-from orch.node.run_data.tasks.undeclared import Undeclared, find_undeclared, unreadable_files
+from orch.node.run_data.tasks.undeclared import Undeclared, files_beyond_local, find_undeclared, unreadable_files
 from orch.node.run_data.tasks.uploader import Subject, Taken, Uploader
 from orch.node.state.context import TaskContext
 
@@ -286,6 +286,9 @@ class Storer:
         is_first = may_skip and not self._part.number and self._part.ranks == 1
         self._part = replace(self._part, number=max(time.time_ns() // 1000, self._part.number) + 1)
         undeclared = self._undeclared()
+        if undeclared.beyond:
+            names = tree.listed([b"../../" + path for path in undeclared.beyond])
+            self._notices.tell(f"Files more than one level above the upload are not stored: {names}")
         # The successor of a task that must leave needs the checkpoint now.
         waits_for_all = keeps_all(self._context) and not self._context.alloc.cancellation.is_set()
         tries_left = FINAL_TRIES
@@ -372,10 +375,14 @@ class Storer:
     def _undeclared(self) -> Undeclared:
         context = self._context
         mark = read_mark(context.directory) if has_items(context.alloc.job) else Mark()
-        if mark.takes_all or not keeps_written_files(context):
+        if not keeps_written_files(context):
             return Undeclared()
         declared = (*self._subject.paths.roots, *supplied_paths(context.task), *mark.paths)
+        beyond = () if context.task.artifacts else files_beyond_local(context.directory, declared)
+        if mark.takes_all:
+            return Undeclared(beyond=beyond)
         found = find_undeclared(context.directory, declared, self._subject.baseline, scratch_paths(context))
+        found = found._replace(beyond=beyond)
         if context.alloc.fills_disk:  # the node needs the space now, so the run keeps only what it has reserved
             disk = context.alloc.group.ephemeral_disk
             return found.within(0 if disk is None else disk.size_mb * MIB)

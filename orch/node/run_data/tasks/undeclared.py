@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Collection, Iterable
+from contextlib import suppress
 from pathlib import Path
 from types import MappingProxyType
 from typing import Final, NamedTuple
@@ -21,6 +22,9 @@ from orch.task.left_out import LeftOut
 LOCAL: Final = layout.LOCAL.encode()
 CODE: Final = layout.CODE.encode()
 HOME: Final = layout.HOME.encode()
+SET_ASIDE: Final = "earlier-attempts"
+_OF_THE_NODE: Final = (layout.LOCAL, "alloc", "private", "secrets", "tmp", SET_ASIDE)
+"""The directories of a task that the node makes."""
 _ENTRY_BYTES: Final = 256
 """About what a file takes in a manifest, so that even empty files need room."""
 
@@ -38,6 +42,8 @@ class Undeclared(NamedTuple):
     """The uploads that are gone, or that a power loss may have cut short."""
     listing_error: str = ""
     """Why there may be further files."""
+    beyond: tuple[bytes, ...] = ()
+    """See `files_beyond_local`."""
 
     @property
     def kept(self) -> tree.Listing:
@@ -77,7 +83,8 @@ class Undeclared(NamedTuple):
     def names(self) -> Files:
         """The paths of what is not stored."""
         changed = sorted((*self.unstored, *self.deleted))
-        return {FileRole.LEFT_NEW: tuple(map(Entry, self.left)), FileRole.LEFT_CHANGED: tuple(map(Entry, changed))}
+        new = (*self.left, *self.beyond)
+        return {FileRole.LEFT_NEW: tuple(map(Entry, new)), FileRole.LEFT_CHANGED: tuple(map(Entry, changed))}
 
 
 def written_roots(root: Path) -> tuple[bytes, ...]:
@@ -135,6 +142,22 @@ def find_undeclared(
     for path in baseline.other_uploads:
         listing.pop(path, None)
     return Undeclared(edited, listing, (), tuple(unreadable), tuple(deleted), listing_error)
+
+
+def files_beyond_local(root: Path, declared: Collection[bytes]) -> tuple[bytes, ...]:
+    """What the run has written in the task directory itself, which is `../..`, and the root of an isolated task.
+
+    These files are only named, because tools keep their state and credentials in such places as `/var` and `/root`.
+    A driver leaves nothing there but directories, links and empty mount points.
+    """
+    no_results = LeftOut([*_OF_THE_NODE, *map(os.fsdecode, declared)])
+    paths = []
+    with suppress(OSError):  # an unreadable directory costs only further names
+        tops = [os.fsencode(top.name) for top in root.iterdir()]
+        for path, status in walk(root, tops, lambda path: no_results.has(os.fsdecode(path))):
+            if status.kind is Kind.FILE and status.size:
+                paths.append(path)
+    return tuple(sorted(paths))
 
 
 def unreadable_files(root: Path, files: tree.Listing) -> set[bytes]:
