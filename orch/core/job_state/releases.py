@@ -114,13 +114,9 @@ def _judge(
     if is_in_force and (has_succeeded or _lacks_only_room(view, job, allocs, replicas)):
         return replace(found, verdict=Verdict.READY)
     if deployment is not None and status == deployments.FAILED and not has_succeeded:
-        found = replace(found, verdict=Verdict.FAILED, cause=deployment.status_description)
-        culprit = next((alloc for alloc in replicas if _is_healthy(alloc) is False), None)
-        if culprit is None:
-            return found
-        return replace(found, alloc_id=culprit.id, replica_cause=_why_unhealthy(culprit, release.newest))
+        return _as_failed(found, deployment.status_description, release, replicas)
     if not is_in_force and deployment is None and is_latest:  # garbage collection has taken the deployment
-        return replace(found, verdict=Verdict.FAILED, cause="it was reverted before it became ready")
+        return _as_failed(found, "it was reverted before it became ready", release, replicas)
     if not is_in_force:
         return replace(found, verdict=Verdict.REPLACED, cause="another version has replaced it")
     if job.stop or job.status == DEAD:
@@ -128,6 +124,15 @@ def _judge(
     if deployment is not None and status == deployments.PAUSED:
         return replace(found, cause=deployment.status_description)
     return _with_awaited_replica(found, job, allocs, replicas)
+
+
+def _as_failed(found: ReleaseState, cause: str, release: JobRelease, replicas: Sequence[Allocation]) -> ReleaseState:
+    """Garbage collection keeps the replica that this names for the latest release."""
+    found = replace(found, verdict=Verdict.FAILED, cause=cause)
+    culprit = next((alloc for alloc in replicas if _is_healthy(alloc) is False), None)
+    if culprit is None:
+        return found
+    return replace(found, alloc_id=culprit.id, replica_cause=_why_unhealthy(culprit, release.newest))
 
 
 def _is_of(alloc: Allocation, release: JobRelease) -> bool:

@@ -1,9 +1,10 @@
-"""The terminal records that a scheduler still decides by, which garbage collection therefore keeps (R-745)."""
+"""The terminal records that a scheduler or a job's cause still needs, which garbage collection keeps (R-745)."""
 
 from __future__ import annotations
 
 from typing import final
 
+from orch.core.job_state.releases import release_state
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.workloads.job_history import awaited_allocs
 from orch.core.watchers.rollout import is_healthy, is_unhealthy
@@ -26,6 +27,7 @@ class Retention:
         self._holders: dict[tuple[str, str], frozenset[str]] = {}
         self._witnesses: dict[tuple[str, str], frozenset[str]] = {}
         self._awaited: dict[tuple[str, str], frozenset[str]] = {}
+        self._culprits: dict[tuple[str, str], str] = {}
 
     def keeps_alloc(self, alloc: Allocation, job: Job | None) -> bool:
         """Whether a decision about the allocation's slot would change without the allocation, or a log be lost."""
@@ -33,6 +35,8 @@ class Retention:
             return True
         node = self._snapshot.node(alloc.node_id)
         if is_on_node(alloc) and node is not None and node.status == READY:  # it holds capacity until its node reports
+            return True
+        if job is not None and self._explains_release(alloc, job):
             return True
         if job is None or job.stop or alloc.next_allocation or alloc.job_create_index != job.create_index:
             return False
@@ -67,6 +71,15 @@ class Retention:
             return alloc.job_version == job.version
         deployment = self._snapshot.latest_deployment(job.namespace, job.id)
         return deployment is not None and (deployment.is_active or deployment.status == deployments.FAILED)
+
+    def _explains_release(self, alloc: Allocation, job: Job) -> bool:
+        """Whether the allocation is the replica that says why an endpoint's latest release has failed."""
+        if job.endpoint is None or job.stop or not is_unhealthy(alloc):
+            return False
+        key = (job.namespace, job.id)
+        if key not in self._culprits:
+            self._culprits[key] = release_state(self._snapshot, job).alloc_id
+        return alloc.id == self._culprits[key]
 
     def _is_unproven(self, job: Job) -> bool:
         """Whether the job has deployments, and its current version is not stable."""

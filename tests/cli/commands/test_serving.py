@@ -282,6 +282,8 @@ def test_a_sleeping_endpoint_is_told_from_a_namesake_and_a_problem_is_shown(memb
     respond(monkeypatch, "/v1/jobs", with_fields(Status="running"))
     respond(monkeypatch, "/v1/endpoint/chat", with_fields(Problems=["no room"]))
     assert fields(member("job status chat").out)["Problem"] == "no room"
+    respond(monkeypatch, "/v1/state/job/chat", with_fields(Cause="the release of version 4 has failed"))
+    assert fields(member("status chat").out)["Cause"] == "the release of version 4 has failed"
     assert "sleeping" not in member("job status").out
     respond(monkeypatch, "/v1/endpoints", with_fields(State="sleeping", Namespace="other"))
     assert "sleeping" not in member("job status").out

@@ -20,6 +20,7 @@ from orch.cli.display.tables import (
     job_list,
     job_status,
 )
+from orch.cli.display.terminal import one_line
 from orch.cli.lookup import locate_job, read_or_none
 from orch.model import responses
 from orch.model.errors import NotFound, OrchError
@@ -110,6 +111,12 @@ def _endpoint(call: Call, job: responses.Job) -> responses.EndpointStatus | None
     return call.optional(api.get_endpoint(job["ID"], namespace=job["Namespace"]))
 
 
+def _cause_fields(call: Call, job: responses.Job) -> list[tuple[str, object]]:
+    """The job's cause, if it has one. Nothing else shows a release that has failed and was reverted."""
+    state = call.optional(api.get_state_job(job["ID"], namespace=job["Namespace"]))
+    return [("Cause", one_line(state["Cause"]))] if state and state["Cause"] else []
+
+
 def _facts(call: Call, job_id: str, namespace: str) -> dict[str, object]:
     """A job's summary, allocations, latest deployment and evaluations, for -json and -t."""
     return {
@@ -135,7 +142,10 @@ def show_job(call: Call, prefix: str, *, is_plain: bool = False) -> None:
         health = attention.job_health(call, job)
         is_kept = _keeps_worker(call, job)
         state = _listed_state(call, job_id, namespace, details=is_kept) if is_plain or is_kept else ""
-        fields = _head(job, finished_outcome(call, job), health, _endpoint(call, job), is_idle=state == "idle")
+        endpoint = _endpoint(call, job)
+        fields = _head(job, finished_outcome(call, job), health, endpoint, is_idle=state == "idle")
+        if endpoint:
+            fields += _cause_fields(call, job)
         if is_plain and state:
             fields = [(name, state if name == "Status" else value) for name, value in fields]
         if region:

@@ -8,10 +8,11 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from orch.core.job_state.holders import Holders
+from orch.core.job_state.releases import release_state
 from orch.core.state.rows.steps import Steps, batches, finish
 from orch.core.state.snapshot import Snapshot
 from orch.model.jobs.job import DEAD, Job
-from orch.model.jobs.state import State
+from orch.model.jobs.state import State, Verdict
 from orch.model.runs.kinds import has_upload, keeps_worker
 from orch.server.api.http.query import Query
 from orch.server.api.runs.labels import label_of
@@ -185,11 +186,14 @@ def job_overview(state: Snapshot, query: Query, now: int) -> Steps[dict[str, obj
     """Counts of jobs and allocations by status, and the jobs that need attention."""
     indexes = yield from job_indexes(state, None, now)
     jobs, allocations, troubled = Counter[str](), Counter[str](), []
+    reverted = []
     for one in (yield from open_healths(state, indexes, now)):
         jobs[one.state] += 1
         allocations.update(one.tally.counts)
         allocations["unplaced"] += one.unplaced
         troubled += [Listed(one.job, one.state)] * (one.state in ATTENTION)
+        if one.state not in ATTENTION and _has_failed_release(state, one.job):
+            reverted.append(one.job)
     for index in indexes:
         allocations.update(index.healths)
         for kind, count in index.finished().items():
@@ -201,4 +205,10 @@ def job_overview(state: Snapshot, query: Query, now: int) -> Steps[dict[str, obj
         shown[status] += 1
         if shown[status] <= MAX_PROBLEMS:
             problems.append(_row(state, query, job, now, holders))
+    problems += [_row(state, query, job, now, holders) | {"HasFailedRelease": True} for job in reverted]
     return {"Jobs": jobs, "Allocations": +allocations, "Problems": problems}
+
+
+def _has_failed_release(state: Snapshot, job: Job) -> bool:
+    """After a revert, the endpoint's state does not show the failure."""
+    return job.endpoint is not None and not job.stop and release_state(state, job).verdict is Verdict.FAILED

@@ -53,7 +53,7 @@ const NODE_CAUSES = {
 };
 
 function Problems({ title, data, shows, empty }) {
-  const rows = data.Problems.filter((job) => shows(job.Status));
+  const rows = data.Problems.filter((job) => shows(job.Status, job));
   const cut = Object.entries(data.Jobs).filter(
     ([status, total]) => shows(status) && total > rows.filter((job) => job.Status === status).length,
   );
@@ -94,7 +94,7 @@ function Summary({ data }) {
         </section>`
       }
     </div>
-    <${Problems} title="Broken jobs" data=${data} shows=${(status) => toneOf(status) === "bad"} empty=${seesJobs ? nothing : lacks("*", "read-job")} />
+    <${Problems} title="Broken jobs" data=${data} shows=${(status, job) => toneOf(status) === "bad" || job?.HasFailedRelease} empty=${seesJobs ? nothing : lacks("*", "read-job")} />
     ${
       BrokenNodes.length > 0 &&
       html`
