@@ -1,5 +1,7 @@
 """Script runs that only history still has."""
 
+import subprocess
+
 import pytest
 
 import orch
@@ -70,3 +72,28 @@ def test_the_calls_of_a_kept_worker_outlive_garbage_collection(tmp_path, short_r
         world.collect(calls[0].id)
         assert world.client.get("/v1/calls", job=calls[0].id, call=1).data == before
         assert [cluster.job(call.id, call=call.position).result(60) for call in calls] == [2, 4]
+
+
+def test_the_state_of_a_collected_run_has_its_command_commit_inputs_and_versions(tmp_path, short_rounds):
+    (code := tmp_path / "code").mkdir()
+    (code / "text").write_text("words")
+    git = ["git", "-C", code, "-c", "user.name=test", "-c", "user.email=test@example.com"]
+    for words in (["init", "-q"], ["add", "text"], ["commit", "-qm", "Start"]):
+        subprocess.run([*git, *words], check=True)
+    commit = subprocess.check_output([*git, "rev-parse", "HEAD"], text=True).strip()
+    (corpus := tmp_path / "corpus").mkdir()
+    (corpus / "a").write_text("1")
+    with world_of(tmp_path, {}) as world:
+        cli(world, "data", "put", "corpus", str(corpus))
+        settings = {"cluster": orch.Cluster(world.client), "working_dir": code, "memory": 100}
+        job = orch.run_command("cp", "-rL", "in", "out", inputs=["corpus:in"], publish=["model:out"], **settings)
+        job.wait("complete", 60)
+        expected = {"Command": "cp -rL in out", "Commit": commit, "Inputs": ["corpus@1"], "Published": ["model@1"]}
+
+        def lineage():
+            state = world.client.get(f"/v1/state/job/{job.id}").data
+            return {name: state[name] for name in expected}
+
+        assert lineage() == expected
+        world.collect(job.id)
+        assert lineage() == expected
