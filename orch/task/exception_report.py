@@ -15,7 +15,12 @@ VARIABLE = "ORCH_EXCEPTION_FILE"
 FILE = ".orch-exception"
 """In the task's `local` directory."""
 EXIT_CODE = 1
-"""Python's code for an uncaught exception and for an exit with a message. With any other code, a report is stale."""
+"""Python's code for an uncaught exception and for an exit with a message. With any other code, its report is stale."""
+NOT_FOUND = 127
+SIGNALLED = 128
+"""The launcher exits as a shell does. A program may use the same codes, so only the launcher's report explains them."""
+OF_LAUNCHER = "\0"
+"""Starts the launcher's report, before the exit code. No other report has this character."""
 MAX_LENGTH = 2000
 _LAUNCHER_ERRORS = ("ChildFailedError", "ProcessExitedException")
 """With these, torch only passes on the failure of a process that it has started."""
@@ -63,6 +68,17 @@ def write(path: str, text: str) -> None:
             file.write(text.encode(errors="backslashreplace"))
     except OSError:
         return
+
+
+def launcher_prefix(exit_code: int) -> str:
+    return f"{OF_LAUNCHER}{exit_code}\n"
+
+
+def write_as_launcher(exit_code: int, text: str = "") -> None:
+    """Report a missing program, or that a signal has ended the program. This replaces any earlier report."""
+    if "NOMAD_TASK_DIR" in os.environ:
+        take(task_file())
+        write(task_file(), launcher_prefix(exit_code) + text)
 
 
 def take(path: str) -> str:

@@ -44,7 +44,7 @@ class ExitResult(msgspec.Struct, frozen=True, kw_only=True):
     cannot_publish: bool = False
     """The program has succeeded, but its files cannot become a version. No further attempt follows."""
     exception: str = ""
-    """What a run's Python has reported as its end."""
+    """What a run's Python or its launcher has reported as its end."""
 
     @property
     def is_successful(self) -> bool:

@@ -6,7 +6,7 @@ from typing import Final
 
 from orch.model.allocs.alloc import Allocation, TaskEvent, TaskState
 from orch.model.allocs.termination import EVENT_REASONS, Reason, Termination
-from orch.task.exception_report import EXIT_CODE
+from orch.task.exception_report import EXIT_CODE, NOT_FOUND
 
 TIME_LIMIT: Final = "reached its time limit"
 
@@ -20,7 +20,7 @@ def describe_event(alloc: Allocation, task: str, event: TaskEvent, *, with_excep
     if event.details.get("oom_killed") == "true":
         return f"ran out of memory{_memory_limit(alloc, task)}"
     state = alloc.task_states[task]
-    if with_exception and state.exception and event.exit_code == EXIT_CODE and event == _last_exit(state):
+    if with_exception and state.exception and event.exit_code in (EXIT_CODE, NOT_FOUND) and event == _last_exit(state):
         return state.exception
     if event.signal:
         return f"was killed by signal {event.signal}"

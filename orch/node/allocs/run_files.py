@@ -8,6 +8,9 @@ from contextlib import suppress
 from pathlib import Path
 from stat import S_ISREG
 
+from msgspec.structs import replace
+
+from orch.core.lifecycle.restart import ExitResult
 from orch.model.errors import OrchError
 from orch.model.run_data.data_refs import stored_paths
 from orch.node.fs.files import AllocFiles
@@ -28,14 +31,30 @@ def checkpoint_time(context: TaskContext) -> int:
     return max((min(max(one.st_mtime_ns, 0), 2**62) for one in found if S_ISREG(one.st_mode)), default=0)
 
 
-def reported_exception(context: TaskContext) -> str:
-    """What the run's Python has reported as its end, without secrets; empty if there is no readable report."""
+def with_report(result: ExitResult, context: TaskContext, *, was_stopped: bool) -> ExitResult:
+    """The result, with what the run's Python or its launcher has reported as the cause of that exit code."""
+    code = result.exit_code
+    if result.signal or (code != exception_report.EXIT_CODE and code < exception_report.NOT_FOUND):
+        return result
+    report, prefix = _report(context), exception_report.launcher_prefix(code)
+    if code > exception_report.SIGNALLED:
+        is_cause = report == prefix and not was_stopped
+        return replace(result, signal=code - exception_report.SIGNALLED) if is_cause else result
+    is_of_python = code == exception_report.EXIT_CODE and not report.startswith(exception_report.OF_LAUNCHER)
+    if not (is_of_python or report.startswith(prefix)):
+        return result
+    text = context.alloc.redactor.text(report.removeprefix(prefix))
+    return replace(result, exception=exception_report.bounded(text))
+
+
+def _report(context: TaskContext) -> str:
+    """Empty if there is no readable report."""
     try:
         files = AllocFiles(context.directory)
         data = b"".join(files.read(f"local/{exception_report.FILE}", limit=4 * exception_report.MAX_LENGTH))
     except OrchError, OSError:
         return ""
-    return exception_report.bounded(context.alloc.redactor.text(data.decode(errors="replace")))
+    return data.decode(errors="replace")
 
 
 def _statuses(context: TaskContext, paths: Iterable[str]) -> Iterator[os.stat_result]:

@@ -23,14 +23,13 @@ from orch.model.errors import DriverError, OrchError
 from orch.model.jobs.job import Task
 from orch.model.runs.kinds import has_items, has_upload
 from orch.model.values import SECOND
-from orch.node.allocs.run_files import checkpoint_time, reported_exception
+from orch.node.allocs.run_files import checkpoint_time, with_report
 from orch.node.allocs.setup import TaskSetup, problem_list
 from orch.node.state.alloc_state import AllocState
 from orch.node.state.context import SetupFailed
 from orch.node.task_hooks.base import TaskHook, Watch
 from orch.node.task_hooks.own_services import awaits_services
 from orch.node.tasks.task_paths import await_paths, launch_when_responsive
-from orch.task import exception_report
 
 log: Final = logging.getLogger("orch.runtime")
 LOST: Final = ExitResult(error="the task exited while the node agent was down, and its exit code is lost")
@@ -323,8 +322,8 @@ class TaskRunner:
             self._shared.workers.submit(self._finish, result, ())
 
     def _finish(self, result: ExitResult, hooks: Sequence[TaskHook]) -> None:
-        if result.exit_code == exception_report.EXIT_CODE and has_upload(self._context.alloc.job):
-            result = replace(result, exception=reported_exception(self._context))
+        if has_upload(self._context.alloc.job):
+            result = with_report(result, self._context, was_stopped=self._was_stopped)
         for hook in hooks:
             try:
                 result = hook.exited(result, was_stopped=self._was_stopped)

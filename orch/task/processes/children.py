@@ -14,6 +14,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import IO
 
+from ..exception_report import SIGNALLED, write_as_launcher
 from .standard_input import finish_input, open_input
 from .stopping import Stop, stop_signals
 
@@ -91,20 +92,28 @@ def _running(children: Sequence[subprocess.Popen[bytes]]) -> list[int]:
     return [child.pid for child in children if child.returncode is None]
 
 
+def _exit_code(status: int) -> int:
+    """As a shell gives it. A negative status is a signal, which the node is told of."""
+    if status >= 0:
+        return status
+    write_as_launcher(SIGNALLED - status)
+    return SIGNALLED - status
+
+
 def _wait(
     children: Sequence[subprocess.Popen[bytes]], signals: Sequence[int], stops: Sequence[Stop], check: Callable[[], str]
 ) -> int:
     while True:
         codes = [child.poll() for child in children]
         is_stopping = bool(stops) and stops[-1].advance()
-        failure = next((128 - code if code < 0 else code for code in codes if code), 0)
+        failure = next(filter(None, codes), 0)
         if None not in codes and not is_stopping:
-            return failure
+            return _exit_code(failure)
         if not signals:  # after a stop signal, each process has the task's kill timeout to save its work
             problem = "" if failure else check()
             if failure or problem:
                 _end(children, problem)
-                return failure or 1
+                return _exit_code(failure) or 1
         time.sleep(POLL_SECONDS)
 
 

@@ -8,6 +8,7 @@ import sys
 from codecs import BOM_UTF8
 from pathlib import Path
 
+from ..exception_report import NOT_FOUND, write_as_launcher
 from ..left_out import CONVERTED
 
 FIRST_LINE_BYTES = 4096
@@ -46,8 +47,10 @@ def find_program(name: str) -> str:
         advice = "add its package with -pip, -requirements or -project"
         if "/" in name and not name.startswith("/"):
             advice = "the upload has no such file. Build the program first, or name its file with -include"
-        print(f"{name}: command not found; {advice}", file=sys.stderr)
-        sys.exit(127)
+        message = f"{name}: command not found; {advice}"
+        print(message, file=sys.stderr)
+        write_as_launcher(NOT_FOUND, message)
+        sys.exit(NOT_FOUND)
     return found or name
 
 

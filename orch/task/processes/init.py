@@ -11,6 +11,7 @@ import signal
 import sys
 from contextlib import suppress
 
+from ..exception_report import SIGNALLED, write_as_launcher
 from .standard_input import finish_input, open_input
 
 TYPE_CHECKING = False
@@ -72,4 +73,5 @@ def _exit_like(code: int) -> NoReturn:
         os.kill(os.getpid(), -code)
     if -code not in (signal.SIGINT, signal.SIGTERM):
         print(f"the program was ended by signal {-code}: {signal.strsignal(-code)}", file=sys.stderr, flush=True)
-    os._exit(128 - code)
+    write_as_launcher(SIGNALLED - code)
+    os._exit(SIGNALLED - code)
