@@ -34,6 +34,7 @@ ADDED: Final[frozenset[str]] = frozenset(
         "ClusterIdentity.tls_index",
         "DataVersionCreate.follows",
         "DesiredTransition.completes_job",
+        "DesiredTransition.job_exit_code",
         "DesiredTransition.job_failure",
         "Evaluation.wanted_workers",
         "Job.owner_accessor",

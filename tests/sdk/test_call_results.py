@@ -14,7 +14,6 @@ import pytest
 from msgspec.structs import replace
 
 import orch
-from orch.cli.runs.run_end import exit_code_of
 from orch.common.run_data.remote import Remote
 from orch.model.errors import BadRequest, Forbidden, OrchError, Timeout, Unavailable
 from orch.model.runs.calls import Outcome, OutcomePage, PrintedOutput
@@ -409,19 +408,6 @@ def test_millions_of_items_are_cancelled_as_ranges(space, tmp_path):
     assert not calls.get("IsReading")
     first = [item.index for item in itertools.islice(job._item_reader().finished(), 9000)]
     assert first == [5000, *range(1, 5000), *range(5001, 9001)]
-
-
-def test_the_exit_code_of_an_array_takes_one_request_however_many_items_were_cancelled(space, tmp_path, monkeypatch):
-    run = orch.run_command("true", array="0-19999", cluster=space.cluster, working_dir=tmp_path)
-    job = JobHandle(space.client, run.id, space.name)
-    space.report(Outcome(call=5000, is_error=True, head=Head(5000, 7).encode()), job_id=job.id)
-    assert exit_code_of(job, {"State": "failed", "ExitCode": 1}) == 7
-    job.cancel_items("0-19999")
-    paths, get = [], OutcomeReader._get
-    monkeypatch.setattr(
-        OutcomeReader, "_get", lambda self, path, **params: paths.append(path) or get(self, path, **params)
-    )
-    assert (exit_code_of(job, {"State": "failed", "ExitCode": 1}), paths) == (130, ["/v1/calls"])
 
 
 def test_ranges_are_located_as_their_single_indexes_would_be():

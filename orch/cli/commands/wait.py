@@ -11,7 +11,7 @@ from orch.cli.command import Call, command, option, switch
 from orch.cli.failure import Failure
 from orch.cli.lookup import find_job
 from orch.cli.run_lookup import chosen_job, read_listing
-from orch.cli.runs.run_end import ending, exit_code_of, record_of
+from orch.cli.runs.run_end import ending, record_of
 from orch.model import responses
 from orch.model.errors import Timeout
 from orch.model.jobs.state import OWN_FAILURE, Goal, State
@@ -44,7 +44,8 @@ def wait(call: Call) -> int:
     for job in jobs.values():
         with call.trying(f'Error: cannot wait for job "{job.id}"'):
             state = _until_end(job, seconds, began)
-            codes.append(exit_code_of(job, state))
+        code = state["ExitCode"]
+        codes.append(OWN_FAILURE if code is None else code)  # a service that has given up has no code
         call.warn(ending(state))
         call.client.namespace, call.client.region = job.namespace, job.client.region
         call.prints_data(partial(record_of, call, job.id))

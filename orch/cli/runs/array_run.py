@@ -78,7 +78,7 @@ def follow_array(call: Call, job: JobHandle, settings: ProgramSettings) -> int:
         return code
     else:
         name_published(call, job)
-    return max(display.exit_code, job.state()["ExitCode"] or OWN_FAILURE) if unfinished else display.exit_code
+    return (job.state()["ExitCode"] or OWN_FAILURE) if unfinished else display.exit_code
 
 
 def _await_outcome(call: Call, job: JobHandle) -> int:

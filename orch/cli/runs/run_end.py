@@ -1,8 +1,6 @@
-"""How a run's end reaches a script: the exit code of `run` and `wait`, and the record of `-json`."""
+"""How a run's end reaches a script: the last line of `run` and `wait`, and the record of `-json`."""
 
 from __future__ import annotations
-
-from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -11,22 +9,8 @@ from orch.cli.display.render import short
 from orch.cli.failure import Failure
 from orch.cli.run_lookup import read_listing
 from orch.model import responses
-from orch.model.jobs.state import OWN_FAILURE, State
+from orch.model.jobs.state import State
 from orch.model.runs.listing import ListedJob
-from orch.model.runs.run_json import run_of
-
-if TYPE_CHECKING:
-    from orch.sdk.jobs.handle import JobHandle
-
-
-def exit_code_of(job: JobHandle, state: responses.JobState) -> int:
-    """For a job that has ended. An array has the highest exit code of its items. Raises: OrchError."""
-    code = state["ExitCode"]
-    if code is None:  # a service that has given up
-        return OWN_FAILURE
-    if state["State"] == State.FAILED and "Array" in run_of(job._get()):
-        return job._item_reader().highest_exit_code() or code
-    return code
 
 
 def ending(state: responses.JobState) -> str:

@@ -128,7 +128,7 @@ class DesiredTransition(Record, gc=False):
     `reason` is the `termination.Reason` to record when the allocation is stopped for `migrate`, and `cause` is its
     message. `dismissed` marks a worker that the leader has told to exit while other workers still had calls.
     `completes_job` marks the worker at whose exchange all items of the job had ended, and `job_failure` says
-    why that job has failed.
+    why that job has failed. `job_exit_code` is the highest exit code of an array's failed items.
     """
 
     migrate: bool | None = None
@@ -141,6 +141,7 @@ class DesiredTransition(Record, gc=False):
     dismissed: bool | None = None
     completes_job: bool | None = None
     job_failure: str | None = None
+    job_exit_code: int | None = None
 
 
 class AllocDeploymentStatus(Record, gc=False):

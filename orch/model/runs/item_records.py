@@ -9,7 +9,7 @@ import binascii
 from typing import Final, NamedTuple
 
 from orch.model.errors import DataLost
-from orch.model.runs.calls import Outcome
+from orch.model.runs.calls import CANCELLED, LogEntry, Outcome
 from orch.task.calls import heads
 
 INLINE: Final = "="
@@ -94,3 +94,17 @@ def decode_head(head: bytes) -> Head:
     _, item, exit_code, stdout, stderr, place, listing, listing_place = line.split(" ")
     sizes = _natural(stdout), _natural(stderr)
     return Head(_natural(item), int(exit_code), *sizes, place, _natural(listing), listing_place, error)
+
+
+def highest_exit_code(entry: LogEntry) -> int:
+    """Of the items that have failed or were cancelled with this entry; 0 if there are none."""
+    failed = (outcome for outcome in entry.outcomes if outcome.is_error and outcome.item_index is not None)
+    return max([CANCELLED if entry.cancelled else 0, *map(_exit_code_of_failure, failed)])
+
+
+def _exit_code_of_failure(outcome: Outcome) -> int:
+    try:
+        code = decode_head(outcome.head).exit_code
+    except ValueError:  # the item's readers report the damage
+        return 1
+    return code if 0 < code < 256 else 1

@@ -93,17 +93,6 @@ class OutcomeReader:
                     yield outcome
             has_more = self.page.has_more
 
-    def highest_exit_code(self) -> int:
-        """Of an array's finished items. The first item of a cancelled range stands for the whole range."""
-        page, highest = OutcomePage(has_more=True), 0
-        while page.has_more:
-            read = functools.partial(self._get, "/v1/calls", cursor=page.cursor, ranges=True)
-            page = msgspec.convert(patiently(read), OutcomePage)
-            outcomes = [*page.outcomes, *(next(items.outcomes()) for items in page.cancelled)]
-            codes = (self.contents.item(outcome).exit_code or 0 for outcome in outcomes)
-            highest = max(highest, max(codes, default=0))
-        return highest
-
     def items(self) -> list[Item]:
         """As `finished`, but by index."""
         return sorted(self.finished(), key=lambda item: item.index)

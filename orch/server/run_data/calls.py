@@ -59,6 +59,7 @@ from orch.model.runs.calls import (
     entry_name,
     item_slot,
 )
+from orch.model.runs.item_records import highest_exit_code
 from orch.model.runs.kinds import call_count, has_items, is_array, kind_of, round_of
 from orch.model.scheduling.evaluation import ALLOC_STOP
 from orch.model.util.sizes import plural
@@ -102,6 +103,8 @@ class _Log:
     reports: list[str] = field(default_factory=list)
     """The entries that have outcomes."""
     positions: dict[str, int] = field(default_factory=dict)
+    exit_codes: dict[int, int] = field(default_factory=dict)
+    """The highest exit code of an array's items, by round."""
     trouble: str = ""
     failing_worker: str = ""
     """The worker that was told to fail, because calls have failed."""
@@ -132,6 +135,10 @@ class _Log:
             self.positions[name] = len(self.reports)
             self.grown.set()
             self.grown = asyncio.Event()
+
+    def note_exit_codes(self, entry: LogEntry) -> None:
+        """Unlike `add`, this needs the entry's contents, and takes entries in any order."""
+        self.exit_codes[entry.round] = max(self.exit_codes.get(entry.round, 0), highest_exit_code(entry))
 
     def free_arguments(self, calls: Iterable[int]) -> None:
         if self.kept is not None and self.arguments is not None:
@@ -236,7 +243,8 @@ class CallLogs:
         if log.queue.succeeded == log.queue.total and not item_publishing.lacks_candidates(self._store, job):
             await count.record_end(job, worker, lambda: self._check_outputs(log, job))
         elif log.queue.failed and not log.queue.open_calls:
-            await count.record_end(job, worker, lambda: _describe_failed(log.queue, job))
+            exit_code = log.exit_codes.get(log.queue.round, 0)
+            await count.record_end(job, worker, lambda: _describe_failed(log.queue, job), exit_code)
 
     async def _size_pool(self, log: _Log, kept: IdleWorkers, job: Job, worker_id: str = "") -> None:
         """Have the workers of a larger pool follow its calls, and record the end of a closed pool's calls."""
@@ -621,6 +629,7 @@ class CallLogs:
         chain = []
         while name:
             entry = await self._read(log, name)
+            log.note_exit_codes(entry)
             chain.append((name, call_blobs.without_contents(entry)))
             name = entry.previous
             if len(chain) % LOAD_AT_ONCE == 0:
@@ -660,6 +669,7 @@ class CallLogs:
             log.trouble = str(error) if isinstance(error, DiskFull | Unavailable) else ""
             raise
         log.trouble = ""
+        log.note_exit_codes(entry)
         log.add(name, entry)
         log.free_arguments(outcome.call for outcome in entry.outcomes)
 

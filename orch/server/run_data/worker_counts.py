@@ -31,7 +31,7 @@ STEP_SECONDS: Final = 1.0
 POOL_STEP_SECONDS: Final = 0.1
 """A caller waits for the calls of a pool, so its workers follow them closely."""
 LEVEL: Final = 7
-"""The feature level that stores `wanted_workers`, `completes_job` and `job_failure`."""
+"""The feature level that stores `wanted_workers`, `completes_job`, `job_failure` and `job_exit_code`."""
 
 
 @final
@@ -136,17 +136,20 @@ class WorkerCount:
     def _finished(self) -> int:
         return self._queue.succeeded + self._queue.failed
 
-    async def record_end(self, job: Job, worker: Allocation, find_failure: Callable[[], Awaitable[str]]) -> None:
+    async def record_end(
+        self, job: Job, worker: Allocation, find_failure: Callable[[], Awaitable[str]], exit_code: int = 0
+    ) -> None:
         """Store that all items have ended. Then the job's outcome no longer depends on how its workers end.
 
-        `find_failure` says why the job fails, or gives an empty text.
+        `find_failure` says why the job fails, or gives an empty text. `exit_code` is that of an array's items.
         """
         state = self._replica.store.snapshot()
         if state.level < LEVEL or worker.desired_transition.completes_job:
             return
         if have_all_items_ended(current_workers(state, job)):
             return
-        marks = {worker.id: DesiredTransition(completes_job=True, job_failure=await find_failure() or None)}
+        failure = await find_failure() or None
+        marks = {worker.id: DesiredTransition(completes_job=True, job_failure=failure, job_exit_code=exit_code or None)}
         state = self._replica.store.snapshot()
         is_blocked = bool(state.blocked_evals_by_job(job.namespace, job.id))
         evals = (self._evaluation(job),) if is_blocked else ()  # which takes the job out of the queue

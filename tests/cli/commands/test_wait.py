@@ -22,6 +22,11 @@ def detached(member, words):
     a_success=("true", 0, "succeeded"),
     a_failure=("sh -c 'exit 3'", 3, "failed (exited with code 3)"),
     a_time_limit=("-time-limit 1s sleep 600", 124, "failed (reached its time limit)"),
+    a_signal=("sh -c 'kill -SEGV $$'", 139, "failed (was killed by signal 11)"),
+    a_signal_in_a_gang=("-nodes 1 sh -c 'kill -SEGV $$'", 139, "failed (was killed by signal 11)"),
+    the_code_of_a_signal=("sh -c 'exit 139'", 139, "failed (exited with code 139)"),
+    a_missing_program=("no-such-program", 127, "failed (no-such-program: command not found"),
+    the_code_of_a_missing_program=("sh -c 'exit 127'", 127, "failed (exited with code 127)"),
     a_missing_output=("-output absent true", 1, "failed ("),
     an_array=("-array 1-3 -max-parallel 1 sh -c 'exit $((ORCH_ARRAY_INDEX % 3 * 4))'", 8, "failed ("),
 )
@@ -29,6 +34,7 @@ def test_wait_exits_as_the_run_does(member, words, code, end):
     member(f"run {SMALL} {words}", code=code)
     (job,) = member.cluster.jobs()
     assert member(f"wait {job.id}", code=code).err.startswith(f"{job.id}: {end}")
+    assert json.loads(member(f"status -json {job.id}").out)["ExitCode"] == code
 
 
 def test_the_first_run_without_success_gives_the_code(member):

@@ -15,7 +15,7 @@ from orch.model.allocs.alloc import Allocation, DesiredTransition
 from orch.model.command import AllocClientUpdate, AllocUpdateDesiredTransition, ApplyPlanResults
 from orch.model.errors import BadRequest, DataLost, NoLeader, Unavailable
 from orch.model.run_data.stored import Part
-from orch.model.runs.calls import Exchange, Grant, Outcome
+from orch.model.runs.calls import CancelledItems, Exchange, Grant, Outcome
 from orch.server.run_data import calls, item_publishing
 from tests.server.run_data.parts import raising
 from tests.support import run_blocks
@@ -123,6 +123,35 @@ def test_the_end_of_all_items_is_recorded_once(world, is_error):
     array.exchange("a")
     assert [bool(array.transition(worker).completes_job) for worker in "ab"] == [False, True]
     assert array.transition("b").job_failure == ("1 of 2 items has failed" if is_error else None)
+
+
+@cases(
+    "first, is_replayed, code",
+    the_highest=(b"7", False, 7),
+    after_a_change_of_leader=(b"7", True, 7),
+    a_cancelled_item=(None, True, 130),
+    a_number_that_is_no_exit_code=(b"9" * 30, False, 3),
+    a_damaged_record=(b"x", False, 3),
+)
+def test_the_exit_code_of_an_array_is_recorded(world, first, is_replayed, code):
+    array = Array(world, 2)
+    if first is None:
+        array.serve(cancels=(CancelledItems(count=1),))
+    else:
+        array.exchange("a", 0, want=0, is_error=True, head=b"item 0 %s 0 0 = 0 =" % first)
+    if is_replayed:
+        world.parts.server.call_logs._logs.clear()
+    array.exchange("a", 1, is_error=True, head=b"item 1 3 0 0 = 0 =")
+    assert array.transition("a").job_exit_code == code
+
+
+def test_a_retry_forgets_the_exit_codes_of_the_round_before(world):
+    array = Array(world, 2)
+    array.exchange("a", 0, want=0, is_error=True, head=b"item 0 7 0 0 = 0 =")
+    array.options["Run"]["Array"]["Round"] = 1
+    array.scale(2)
+    array.exchange("a", 0, 1, is_error=True, head=b"item 1 3 0 0 = 0 =")
+    assert array.transition("a").job_exit_code == 3
 
 
 @cases(

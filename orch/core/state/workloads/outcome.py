@@ -63,7 +63,7 @@ def job_outcome(view: Snapshot, job: Job) -> Outcome:
     if job.status == DEAD and has_items(job) and view.rule(was_scaled_to_zero)(view, wanted):
         return Outcome(status=STOPPED, reason=Reason.STOPPED, message="the job was scaled to 0 workers", exit_code=1)
     if job.status == DEAD and has_items(job) and have_all_items_ended(workers := _allocs_of_run(view, job)):
-        return _outcome_after_items(job, failure_after_items(workers))
+        return _outcome_after_items(job, workers)
     slots = standing_allocs(view, job)
     missing = _missing(view, wanted, len(slots)) and not (slots and view.rule(may_leave_slots_empty)(job))
     is_batch = job.type in (BATCH, SYSBATCH) and not job.is_template
@@ -89,11 +89,13 @@ def job_outcome(view: Snapshot, job: Job) -> Outcome:
     return Outcome(status=UNKNOWN, reason=Reason.UNKNOWN, message=message, exit_code=1)
 
 
-def _outcome_after_items(job: Job, failure: str) -> Outcome:
-    """A failed item or a missing output gives the reason and the exit code of a program that has failed."""
+def _outcome_after_items(job: Job, workers: Sequence[Allocation]) -> Outcome:
+    """An array fails with the highest exit code of its items. A failed call or a missing output gives 1."""
+    failure = failure_after_items(workers)
     if not failure:
         return Outcome(status=COMPLETE, reason=Reason.SUCCESS, message="all items have succeeded")
-    return _STOPPED if job.stop else Outcome(status=FAILED, reason=Reason.EXIT_CODE, message=failure, exit_code=1)
+    code = max(worker.desired_transition.job_exit_code or 1 for worker in workers)
+    return _STOPPED if job.stop else Outcome(status=FAILED, reason=Reason.EXIT_CODE, message=failure, exit_code=code)
 
 
 def shown_outcome(view: Snapshot, job: Job) -> Outcome:

@@ -91,7 +91,7 @@ OMITTED: Final[Mapping[type, frozenset[str]]] = {
 HIDDEN: Final[Mapping[type, frozenset[str]]] = {
     Allocation: frozenset({"JobVersion", "JobCreateIndex", "TerminationReason"}),
     GroupDeployment: frozenset({"Verdict"}),
-    DesiredTransition: frozenset({"Reason", "Cause", "Dismissed", "CompletesJob", "JobFailure"}),
+    DesiredTransition: frozenset({"Reason", "Cause", "Dismissed", "CompletesJob", "JobFailure", "JobExitCode"}),
     DeviceInstance: frozenset({"IsUnreadable", "IsQuarantined"}),
     Evaluation: frozenset({"Waiting", "WantedWorkers"}),
     Node: frozenset({"IsRestored"}),

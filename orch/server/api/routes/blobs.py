@@ -302,7 +302,7 @@ async def read_outcomes(server: Server, query: Query) -> Any:
     """The outcomes of a function run after `cursor`; `wait` blocks until there are some.
 
     With `call`, the outcome and the output of that one call of a kept worker. With `collected`, history responds for a
-    garbage-collected run: with its counts, and only its failed calls. With `ranges`, cancelled items come as ranges.
+    garbage-collected run: with its counts, and only its failed calls.
     """
     if query.flag("collected") and (page := await collected_calls(server, query)) is not None:
         return msgspec.to_builtins(replace(page, outcomes=()) if query.flag("counts_only") else page)
@@ -312,7 +312,6 @@ async def read_outcomes(server: Server, query: Query) -> Any:
         wait=min(query.wait / SECOND, MAX_WAIT_SECONDS) if query.text("wait") else 0.0,
         counts_only=query.flag("counts_only"),
         call=_call_of(query),
-        takes_ranges=query.flag("ranges"),
     )
     return msgspec.to_builtins(await server.call_logs.ask(to_server.READ_OUTCOMES, request))
 
