@@ -45,8 +45,8 @@ class JobStates:
         """The allocations whose tasks have finished their work before anything stopped them."""
         self._ends: dict[int, _End] = {}
         """By the job's create index."""
-        self._done_by_workers: set[int] = set()
-        """The create indexes of the maps and arrays whose last version with workers has succeeded."""
+        self._ends_by_items: dict[int, State] = {}
+        """By create index, the maps and arrays whose last version with workers has ended with all its items."""
         self._started: dict[int, Job] = {}
         """Each job's last version that was not stopped, by the job's create index."""
 
@@ -86,7 +86,7 @@ class JobStates:
             return self._end_of_batch(job, allocs)
         self._ends.pop(job.create_index, None)
         if _count(job):
-            self._done_by_workers.discard(job.create_index)
+            self._ends_by_items.pop(job.create_index, None)
         if job.stop:
             return {State.STOPPED}
         if job.is_periodic:
@@ -103,9 +103,9 @@ class JobStates:
         if not job.stop and key not in self._ends:
             ended = State.SUCCEEDED if is_done else State.FAILED
             if has_items(job) and not _count(job):
-                ended = State.SUCCEEDED if key in self._done_by_workers else State.STOPPED
-            elif has_items(job) and is_done:
-                self._done_by_workers.add(key)
+                ended = self._ends_by_items.get(key, State.STOPPED)
+            elif has_items(job) and any(alloc.desired_transition.completes_job for alloc in own):
+                self._ends_by_items[key] = ended
             self._ends[key] = _End(ended, alloc_ids)
         end = self._ends.get(key)
         if end is not None and job.type == SYSBATCH and not end.alloc_ids:  # no count says what is missing

@@ -101,13 +101,18 @@ def _outcome_after_items(job: Job, workers: Sequence[Allocation]) -> Outcome:
 def shown_outcome(view: Snapshot, job: Job) -> Outcome:
     """The outcome that users see: a stop changes nothing about a batch job that had ended before.
 
-    The state store acts on `job_outcome`, for which a stop also ends a failure.
+    Nor does a count of 0 hide failed items. The state store acts on `job_outcome`, for which both end a failure.
     """
     if job.stop and job.type in (BATCH, SYSBATCH) and not job.is_template:
         last = last_started_version(job, view)
         if not last.stop and last.status == DEAD:  # a stored version keeps its last status
-            return job_outcome(view, last)
-    return job_outcome(view, job)
+            return shown_outcome(view, last)
+    outcome = job_outcome(view, job)
+    if outcome.status == STOPPED and not job.stop:
+        ended = _ended_version_with_workers(view, job)
+        if ended is not None and failure_after_items(_allocs_of_run(view, ended)):
+            return job_outcome(view, ended)
+    return outcome
 
 
 def cause_of_outcome(view: Snapshot, outcome: Outcome, *, with_exception: bool = False) -> str:
@@ -135,16 +140,22 @@ def may_leave_slots_empty(job: Job) -> bool:
 
 
 def was_scaled_to_zero(view: Snapshot, job: Job) -> bool:
-    """Whether the job has count 0, and had not succeeded before. A stored version keeps its last status."""
+    """Whether the job has count 0, and had not succeeded before."""
     if any(group.count for group in job.task_groups):
         return False
+    ended = _ended_version_with_workers(view, job)
+    return ended is None or job_outcome(view, ended).status != COMPLETE
+
+
+def _ended_version_with_workers(view: Snapshot, job: Job) -> Job | None:
+    """The last earlier version with a count, if it had ended. A stored version keeps its last status."""
     earlier = (one for one in view.job_versions(job.namespace, job.id) if one.version < job.version)
     versions = (one for one in earlier if any(group.count for group in one.task_groups))
     last = max(versions, key=lambda one: one.version, default=None)
     if last is None:
-        return True
+        return None
     last = view.rule(last_started_version)(last, view)
-    return last.status != DEAD or job_outcome(view, last).status != COMPLETE
+    return last if last.status == DEAD else None
 
 
 def standing_allocs(view: Snapshot, job: Job) -> list[Allocation]:

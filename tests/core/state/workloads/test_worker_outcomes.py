@@ -1,6 +1,6 @@
 """The outcome of an array whose number of workers has changed."""
 
-from orch.core.state.workloads.outcome import job_outcome, standing_allocs
+from orch.core.state.workloads.outcome import job_outcome, shown_outcome, standing_allocs
 from orch.core.state.workloads.workers import worker_limit
 from orch.model.allocs.alloc import DesiredTransition
 from orch.model.allocs.termination import Reason
@@ -62,6 +62,18 @@ LACKING = worker(0, Reason.SUCCESS, desired_transition=DesiredTransition(complet
 def test_outcome_of(rows, level, status):
     state = state_of(*rows, level=level)
     assert job_outcome(state, state.job("default", "web")).status == status
+
+
+@cases(
+    "rows, status",
+    failed_array=([array(0, 2), LACKING, array(1, 0)], "failed"),
+    the_same_after_a_stop=([array(0, 2), LACKING, array(1, 0), array(2, 0, Stop=True)], "failed"),
+    array_whose_workers_still_ran=([array(0, 2, "running"), LACKING, array(1, 0)], "stopped"),
+    failed_array_that_ran_again=([array(0, 2), LACKING, array(1, 1, "running"), array(2, 0)], "stopped"),
+)
+def test_the_shown_outcome_at_count_0_of(rows, status):
+    state = state_of(*rows, level=7)
+    assert shown_outcome(state, state.job("default", "web")).status == status
 
 
 @cases(
