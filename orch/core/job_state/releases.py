@@ -14,9 +14,16 @@ from msgspec.structs import replace
 
 from orch.core.job_state.allocs import failure_of, last_error
 from orch.core.state.snapshot import Snapshot
+from orch.core.state.workloads.endpoint_releases import (
+    endpoint_releases,
+    has_proved_itself,
+    is_replica_of,
+    is_same_program,
+    latest_release,
+)
 from orch.model.allocs.alloc import FAILED, LOST, RUNNING, Allocation
 from orch.model.jobs.job import DEAD, Job
-from orch.model.jobs.releases import JobRelease, differ_only_in_counts, differ_only_in_range, releases_of
+from orch.model.jobs.releases import JobRelease
 from orch.model.jobs.state import Verdict
 from orch.model.record import Record
 from orch.model.scheduling import deployment as deployments
@@ -47,9 +54,9 @@ def release_state(
     view: Snapshot, job: Job, submitted: Job | None = None, *, with_exception: bool = False
 ) -> ReleaseState:
     """The state of the release of the `submitted` version, or else of the latest release."""
-    releases = _releases(view, job)
+    releases = endpoint_releases(view, job)
     named = (one for one in releases if submitted and one.includes(submitted.version, submitted.create_index))
-    latest = _latest(releases)
+    latest = latest_release(releases)
     release = next(named, latest)
     own = [
         deployment
@@ -63,7 +70,7 @@ def release_state(
     if found.verdict is Verdict.READY and found.is_in_force:
         serving: JobRelease | None = releases[0]
     else:
-        serving = next((one for one in releases if _has_proved_itself(one, releases)), None)
+        serving = next((one for one in releases if has_proved_itself(one, releases)), None)
     groups = [group for deployment in own for group in deployment.task_groups.values()]
     return replace(
         found,
@@ -73,42 +80,13 @@ def release_state(
     )
 
 
-def _releases(view: Snapshot, job: Job) -> list[JobRelease]:
-    """The job's releases, newest first. A new range of replicas is no new release here."""
-    found: list[JobRelease] = []
-    for release in releases_of(job, view.job_versions(job.namespace, job.id)):
-        if found and _is_same_program(found[-1].versions[-1], release.newest):
-            found[-1] = JobRelease(versions=found[-1].versions + release.versions)
-        else:
-            found.append(release)
-    return found
-
-
-def _is_same_program(job: Job, other: Job) -> bool:
-    if job.stop != other.stop:
-        job = job.changed(stop=other.stop)
-    return differ_only_in_counts(job, other) or differ_only_in_range(job, other)
-
-
-def _has_proved_itself(release: JobRelease, releases: Sequence[JobRelease]) -> bool:
-    """Also true for a revert to a stable release."""
-    return any(other.is_stable and _is_same_program(release.newest, other.newest) for other in releases)
-
-
-def _latest(releases: Sequence[JobRelease]) -> JobRelease:
-    """The present release, unless that only goes back from a release that never was ready."""
-    if len(releases) > 1 and not releases[1].is_stable and _has_proved_itself(releases[0], releases[2:]):
-        return releases[1]
-    return releases[0]
-
-
 def _judge(
     view: Snapshot, job: Job, release: JobRelease, deployment: Deployment | None, *, is_latest: bool
 ) -> ReleaseState:
-    is_in_force = _is_same_program(release.newest, job)
+    is_in_force = is_same_program(release.newest, job)
     found = ReleaseState(version=release.versions[-1].version, verdict=Verdict.PENDING, is_in_force=is_in_force)
     allocs = view.allocs_by_job(job.namespace, job.id, any_create_index=False)
-    replicas = [alloc for alloc in allocs if _is_of(alloc, release)]
+    replicas = [alloc for alloc in allocs if is_replica_of(alloc, release)]
     status = deployment.status if deployment else ""
     has_succeeded = release.is_stable or status == deployments.SUCCESSFUL
     if is_in_force and (has_succeeded or _lacks_only_room(view, job, allocs, replicas)):
@@ -133,12 +111,6 @@ def _as_failed(found: ReleaseState, cause: str, release: JobRelease, replicas: S
     if culprit is None:
         return found
     return replace(found, alloc_id=culprit.id, replica_cause=_why_unhealthy(culprit, release.newest))
-
-
-def _is_of(alloc: Allocation, release: JobRelease) -> bool:
-    """Whether the release has started the replica. A replica of the stable release may start meanwhile."""
-    first = release.versions[-1]
-    return release.includes(alloc.job_version, first.create_index) and alloc.create_index > first.job_modify_index
 
 
 def _is_healthy(alloc: Allocation) -> bool | None:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import final
 
-from orch.core.job_state.releases import release_state
 from orch.core.state.snapshot import Snapshot
+from orch.core.state.workloads.endpoint_releases import endpoint_releases, is_replica_of, latest_release
 from orch.core.state.workloads.job_history import awaited_allocs
 from orch.core.watchers.rollout import is_healthy, is_unhealthy
 from orch.core.watchers.successors import may_still_run
@@ -13,6 +13,7 @@ from orch.model.allocs.alloc import COMPLETE, FAILED, LOST, RUN, Allocation
 from orch.model.allocs.gang import is_on_node
 from orch.model.allocs.slots import holders
 from orch.model.jobs.job import BATCH, DEAD, SERVICE, SYSBATCH, SYSTEM, Job
+from orch.model.jobs.releases import JobRelease
 from orch.model.nodes.node import READY
 from orch.model.scheduling import deployment as deployments
 from orch.model.scheduling.deployment import Deployment
@@ -27,7 +28,7 @@ class Retention:
         self._holders: dict[tuple[str, str], frozenset[str]] = {}
         self._witnesses: dict[tuple[str, str], frozenset[str]] = {}
         self._awaited: dict[tuple[str, str], frozenset[str]] = {}
-        self._culprits: dict[tuple[str, str], str] = {}
+        self._latest_releases: dict[tuple[str, str], JobRelease] = {}
 
     def keeps_alloc(self, alloc: Allocation, job: Job | None) -> bool:
         """Whether a decision about the allocation's slot would change without the allocation, or a log be lost."""
@@ -73,13 +74,13 @@ class Retention:
         return deployment is not None and (deployment.is_active or deployment.status == deployments.FAILED)
 
     def _explains_release(self, alloc: Allocation, job: Job) -> bool:
-        """Whether the allocation is the replica that says why an endpoint's latest release has failed."""
+        """Whether the allocation is a replica that says why an endpoint's latest release has failed."""
         if job.endpoint is None or job.stop or not is_unhealthy(alloc):
             return False
         key = (job.namespace, job.id)
-        if key not in self._culprits:
-            self._culprits[key] = release_state(self._snapshot, job).alloc_id
-        return alloc.id == self._culprits[key]
+        if key not in self._latest_releases:
+            self._latest_releases[key] = latest_release(endpoint_releases(self._snapshot, job))
+        return is_replica_of(alloc, self._latest_releases[key])
 
     def _is_unproven(self, job: Job) -> bool:
         """Whether the job has deployments, and its current version is not stable."""
