@@ -68,6 +68,7 @@ def test_no_worker_yields_to_a_job_of_another_node_pool_or_to_its_own_job(world)
     submit(world, "waiting", count=2, NodePool="other")
     assert yielding(world) == []
     submit(world, "a", 1, "ml", count=2, **KEPT)
+    world.want_workers("ml", "a", 2)
     assert yielding(world) == ["b"]
 
 

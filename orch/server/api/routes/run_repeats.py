@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from orch.core.operations.sizes import check_size
 from orch.core.operations.variables import ApplyVariable, check
 from orch.core.run_data import protocol
 from orch.core.state.run_data import stored
@@ -45,7 +46,9 @@ async def repeat(server: Server, query: Query) -> None:
     if secrets is not None:
         key = await server.secrets.key(server.replica)
         variable = server.secrets.seal(key, job[0], variable_path(job[1]), secrets)
-        await server.execute(ApplyVariable("set", variable), request_id=name_of(ApplyVariable.NAME))
+        request = ApplyVariable("set", variable)
+        check_size(request)
+        await server.execute(request, request_id=name_of(ApplyVariable.NAME))
 
 
 def _secrets_of(server: Server, query: Query, state: Snapshot, source: Job, job: JobKey) -> dict[str, str]:
