@@ -24,7 +24,11 @@ pytestmark = pytest.mark.slow
 TIMEOUT = 300
 PROGRAM = Path(sys.executable).with_name("orch")
 DIGEST = "import hashlib, sys; print(hashlib.file_digest(sys.stdin.buffer, 'sha256').hexdigest())"
-FAILS_ONCE = f"{DIGEST}; import os; os.chdir('..'); os.path.exists('again') or (os.mkdir('again'), sys.exit(1))"
+FAILS_ONCE = f"""{DIGEST}
+import os
+os.chdir(os.environ['NOMAD_ALLOC_DIR'])
+os.path.exists('again') or (os.mkdir('again'), sys.exit(1))
+"""
 
 
 def environment(running):
