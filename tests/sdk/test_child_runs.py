@@ -1,6 +1,7 @@
 """The SDK and the CLI inside real runs, which a member has submitted to a cluster with ACLs."""
 
 import pickle
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -132,7 +133,8 @@ def test_a_module_that_a_call_imports_starts_no_run(space, monkeypatch):
     function = orch.function(abs, cluster=space.cluster)
     with pytest.raises(BadRequest, match=r"search\.py:1 starts a run while a call imports"):
         exec(compile("function.submit(1)", "search.py", "exec"), {"__name__": "search", "function": function})
-    assert function.submit(1).namespace == space.name
+    with ThreadPoolExecutor() as outside_any_import:  # a test runner may have a module's frame on its stack
+        assert outside_any_import.submit(function.submit, 1).result().namespace == space.name
 
 
 def test_an_executor_of_a_module_that_a_call_imports_starts_no_run(space, monkeypatch):

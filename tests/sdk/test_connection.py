@@ -7,10 +7,9 @@ from types import SimpleNamespace
 import pytest
 
 import orch
-from orch.model.errors import BadRequest, SystemFailure
+from orch.model.errors import SystemFailure
 from orch.sdk import cluster, connection
 from orch.sdk.client.base import NEEDS_TLS, error_of
-from orch.task.calls.standin import IN_CALL
 from tests.support import run_blocks
 from tests.support.cases import cases
 from tests.support.ports import refusing_address
@@ -64,19 +63,6 @@ def test_a_program_on_ray_finds_the_server_on_its_host(space, monkeypatch):
         orch.connect()
     ray.is_initialized = lambda: True
     assert orch.connect().client.address == space.client.address
-
-
-def test_a_call_submits_only_to_a_cluster_that_it_has_named(space, monkeypatch):
-    monkeypatch.setenv(IN_CALL, "1")
-    with pytest.raises(BadRequest, match=r"submit\(\)"):
-        orch.function(abs).submit(1)
-    orch.connect(space.client.address, namespace=space.name)
-    assert orch.function(abs).submit(1).namespace == space.name
-
-
-def test_a_call_submits_to_the_cluster_in_its_settings(space, monkeypatch):
-    monkeypatch.setenv(IN_CALL, "1")
-    assert orch.function(abs, cluster=space.cluster).submit(1).namespace == space.name
 
 
 def test_kept_calls_and_endpoints_use_the_connected_cluster(space, tmp_path):

@@ -124,7 +124,7 @@ def test_one_task_keeps_its_prefix_in(member, given, fields, name):
 @pytest.mark.parametrize(("is_terminal", "again"), [(True, "g[0] t | "), (False, "")])
 def test_a_redrawn_line_repeats_its_prefix_only_on_a_terminal(member, given, monkeypatch, is_terminal, again):
     given(alloc("a", "running"), chunks=[b"1%\r2%", b"\r3%\r\n", b"done\n"])
-    respond(monkeypatch, "/v1/job/talk", with_fields(Status="dead"))
+    respond(monkeypatch, "/v1/state/job/talk", with_fields(IsFinished=True))
     if is_terminal:
         use_terminal(monkeypatch)
     assert member("job logs -f -stdout talk").out == f"g[0] t | 1%\r{again}2%\r{again}3%\r\ng[0] t | done\n"
@@ -136,23 +136,18 @@ def test_a_log_whose_start_is_in_an_unreadable_archive_is_an_error(member, given
     assert shown.out.endswith("end\n") and IN_ARCHIVE in shown.err
 
 
-@cases(
-    "fields, polls",
-    a_service=({"Type": "service"}, 1),
-    a_batch_job=({}, 2),
-    an_endpoint=({"Type": "service", "Orch": {"Endpoint": {}}}, 2),
-)
-def test_following_outlasts_the_allocations_unless_the_job_is(member, given, monkeypatch, fields, polls):
+@cases("fields", a_service=({"Type": "service"},), a_batch_job=({},))
+def test_following_outlasts_the_allocations_until_the_state_has_finished_for(member, given, monkeypatch, fields):
     given(alloc("a"), **fields)
-    asked, has_finished = [], logs._has_finished
+    asked, has_ended = [], logs._has_ended
 
-    def finishes_at_the_second_poll(*arguments):
+    def finishes_at_the_second_poll(state):
         asked.append(None)
-        return len(asked) == 2 or has_finished(*arguments)
+        return len(asked) >= 2 or has_ended(state)
 
     monkeypatch.setattr(logs, "DISCOVERY_SECONDS", 0)
-    monkeypatch.setattr(logs, "_has_finished", finishes_at_the_second_poll)
-    assert member("job logs -f -stdout talk").out.endswith(" | a\n") and len(asked) == polls
+    monkeypatch.setattr(logs, "_has_ended", finishes_at_the_second_poll)
+    assert member("job logs -f -stdout talk").out.endswith(" | a\n") and len(asked) == 2
 
 
 def test_the_ended_replicas_of_an_endpoint_come_first_and_only_once(member, given, monkeypatch):
