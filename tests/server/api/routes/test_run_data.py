@@ -154,7 +154,8 @@ async def test_a_worker_that_takes_no_more_calls_gives_no_position(server, monke
     await register(server, "kept")
     requests_to(server.call_logs, "ask", monkeypatch, Grant())
     assert await call(blobs.submit_call, server, body=b'{"Key": "k", "Arguments": "YQ=="}', job="kept") == {
-        "Call": None
+        "Call": None,
+        "Count": 0,
     }
     for position in ("1" * 10, "\u0661"):
         with pytest.raises(BadRequest, match="position of a call"):
