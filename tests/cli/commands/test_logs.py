@@ -136,7 +136,7 @@ def test_a_log_whose_start_is_in_an_unreadable_archive_is_an_error(member, given
     assert shown.out.endswith("end\n") and IN_ARCHIVE in shown.err
 
 
-@cases("fields", a_service=({"Type": "service"},), a_batch_job=({},))
+@cases("fields", a_service={"Type": "service"}, a_batch_job={})
 def test_following_outlasts_the_allocations_until_the_state_has_finished_for(member, given, monkeypatch, fields):
     given(alloc("a"), **fields)
     asked, has_ended = [], logs._has_ended
