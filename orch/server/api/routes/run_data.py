@@ -108,6 +108,7 @@ async def list_generations(server: Server, query: Query) -> Any:
     if state.job(*job) is None and collected_job(state, *job) is None:
         raise NotFound("job not found")
     tables = stored.chunks(state), stored.segments(state)
+    earlier = earlier_generations(state, job, query)  # the snapshot is not valid on another thread
 
     def size_of(generation: Generation) -> int:
         """Without the manifests."""
@@ -118,7 +119,7 @@ async def list_generations(server: Server, query: Query) -> Any:
     def listing() -> object:
         slots = by_slot(data.generations) or [[]]
         rows = [row for in_slot in slots for row in listed(in_slot, data.resume, size_of)]
-        for in_slot in by_slot(earlier_generations(state, job, query)):
+        for in_slot in by_slot(earlier):
             rows += [replace(row, is_default=False) for row in listed(in_slot, (), size_of)]
         return msgspec.to_builtins(rows)
 
