@@ -105,16 +105,14 @@ def test_flags_that_exclude_each_other(run, flags):
 
 
 @cases(
-    "status, allocs, is_queued",
-    a_node_that_prepares_the_run=("running", ["pending"], True),
-    a_second_attempt=("running", ["failed", "pending"], False),
-    a_run_that_was_stopped_before_its_start=("dead", ["pending"], False),
-    an_error=("pending", orch.Forbidden("Permission denied"), False),
+    "state, is_queued",
+    a_node_that_prepares_the_run=(with_fields(State="starting"), True),
+    a_second_attempt=(with_fields(State="starting", HasStarted=True), False),
+    a_run_that_was_stopped_before_its_start=(with_fields(State="stopped"), False),
+    an_error=(orch.Forbidden("Permission denied"), False),
 )
-def test_the_advice_for_missing_outputs_with(member, monkeypatch, status, allocs, is_queued):
+def test_the_advice_for_missing_outputs_with(member, monkeypatch, state, is_queued):
     job = member.queue("a")
-    respond(monkeypatch, f"/v1/job/{job.id}", with_fields(Status=status))
-    stubs = allocs if isinstance(allocs, Exception) else [{"ClientStatus": one} for one in allocs]
-    respond(monkeypatch, f"/v1/job/{job.id}/allocations", stubs)
+    respond(monkeypatch, f"/v1/state/job/{job.id}", state)
     error = member(f"job outputs -checkpoint -list {job.id}", code=1).err
     assert "has stored no checkpoint" in error and ("has not started" in error) == is_queued
