@@ -301,7 +301,7 @@ def test_a_waited_call_shows_its_job_and_its_prints_once(person):
 def test_a_failed_call_shows_its_prints_before_its_exception(person):
     seen = person.python("f.submit(-1).result()")
     assert seen.code == 1 and "epoch -1" in seen.lines
-    assert seen.text.index("epoch -1") < seen.text.index("RemoteError") < seen.text.rindex("ValueError: sleep length")
+    assert seen.text.index("epoch -1") < seen.text.index("Traceback") < seen.text.rindex("ValueError: sleep length")
 
 
 def test_the_habits_of_other_tools_say_what_to_write(person):

@@ -20,5 +20,6 @@ async def test_a_child_is_under_its_parent(page, api, tmp_path):
     await page.see("Child jobs", child.id, f"started by {driver.id}")
     await page.click(child.id)
     await page.see("Parent", driver.id)
+    page.expected.append("404 (Not Found)")  # the open page follows a job that is purged
     for job in (driver, child):
         await api.ok("DELETE", f"/v1/job/{job.id}?purge=true")
