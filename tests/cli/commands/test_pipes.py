@@ -8,8 +8,8 @@ from tests.support.wait import wait_until
 
 
 def words(ran):
-    """Without the ages, which change between two commands."""
-    return re.sub(r"\b(\d+[hms])+\b", "TIME", ran.out + ran.err).split()
+    """Without the ages and a fresh run's expiry, which change between two commands."""
+    return re.sub(r"\b(\d+[hms])+\b|(?<=from )\S+;", "TIME", ran.out + ran.err).split()
 
 
 def test_lists_and_errors_do_not_depend_on_the_terminal(member, gpus, monkeypatch):

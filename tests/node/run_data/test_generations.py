@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from orch.common.run_data.transfer import Sender
+from orch.common.run_data.transfer import Sender, read_generation
 from orch.core.run_data.chunks import digest_of
 from orch.core.run_data.manifest import FileRole
 from orch.model.tenants.shares import Pool
@@ -59,11 +59,14 @@ def test_a_generation_has_what_the_run_did_to_its_upload_in_any_attempt(run):
 def test_small_files_outlast_disk_pressure(run):
     run.start('write("junk"), write("c/step"), wait("never")', {"script": b""})
     wait_until(lambda: "c/step" in run.files())
-    runner = run.runner()
+    runner, evicted = run.runner(), run.allocs()[0]["ID"]
     node = run.world.parts.nodes[run.allocs()[0]["NodeName"]].client
     node._disk_watch._evict(runner, Disk(runner.folders.root, Pool.DISK), "low")
     wait_until(lambda: runner.is_finished and not (runner.folders.task("main") / "local/code/junk").exists())
-    assert [entry.path for entry in run.manifest().of(FileRole.UNDECLARED)] == [b"local/code/junk"]
+    with run.remote() as remote:  # the replacement may have stored a newer generation already
+        own = (parts for parts in remote.describe().generations if parts[0].alloc_id == evicted)
+        manifest = read_generation(remote, next(own))
+    assert [entry.path for entry in manifest.of(FileRole.UNDECLARED)] == [b"local/code/junk"]
 
 
 def test_edits_outlast_an_attempt_and_deletions_are_named(run):
