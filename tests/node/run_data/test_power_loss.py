@@ -130,7 +130,7 @@ def source(tmp_path):
 
 @pytest.mark.parametrize(
     ("kind", "has_record", "has_source", "torn"),
-    [("batch", True, True, "original"), ("service", False, True, "original"), ("system", True, False, "")],
+    [("batch", True, True, "original"), ("service", False, True, "original"), ("system", False, False, "")],
 )
 def test_a_damaged_artifact_is_fetched_again_and_the_tasks_changes_stay(
     run, reboot, source, kind, has_record, has_source, torn

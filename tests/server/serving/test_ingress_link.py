@@ -31,6 +31,7 @@ class Host(LoneReplica):
         settings = {"data_dir": directory, "http_host": "127.0.0.1", "http_port": 4646, "http_advertise": ""}
         self.config = config_of(settings, "1")
         server = SimpleNamespace(id=1, settings=settings, replica=self, rpc=self, state=lambda: self.state)
+        server.owner_secret, server.clock = "", SimpleNamespace(now=lambda: self.now)
         server.endpoints = SimpleNamespace(servers=[2, 3])
         server.run_data = SimpleNamespace(gateway=SimpleNamespace(host=""))
         self.keeper = ingress_keeper.IngressKeeper(server)
