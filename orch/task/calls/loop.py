@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
     from typing import Generic, Protocol, TypeVar
 
-    from ..items.item_space import ItemSpace
+    from ..items.item_space import ItemSpace  # type: ignore[attr-defined, unused-ignore]  # not on Windows
     from .claims import Claims, Unreported
 
     class Process(Protocol):
