@@ -183,10 +183,9 @@ def test_an_environment_that_cannot_be_made_ends_the_run_with_the_reason(local, 
         command_of({"script": ["a.py"]}, launch.start_upload)
 
 
-def test_a_task_without_an_upload_gets_the_directory_for_orchs_files(local, monkeypatch):
+def test_a_task_without_an_upload_gets_the_directory_for_orchs_files(local, command_of):
     (local / ".orch").rmdir()
-    monkeypatch.setattr(os, "execv", lambda *_: None)
-    launch.start({"script": ["a.py"]}, str(local))
+    command_of({"script": ["a.py"]})
     assert (local / ".orch").is_dir()
 
 
