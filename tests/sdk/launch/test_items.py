@@ -289,10 +289,10 @@ def test_an_urgent_array_takes_over_from_an_array_with_waiting_workers(array):
         run.stop()
 
 
-def test_lists_count_items_and_one_worker_fails(array, monkeypatch):
+def test_lists_count_items_and_the_items_fail_the_job(array, monkeypatch):
     run = array("test $i -gt 2", array="0-19", max_parallel=5)
     wait_until(lambda: run.status() == "dead", "the array's end", timeout=TIMEOUT)
-    assert (run.outcome()["Status"], run.outcome()["FailureCount"]) == ("failed", 1)
+    assert (run.outcome()["Status"], run.outcome()["Message"]) == ("failed", "3 of 20 items have failed")
     health = run.client.get(f"/v1/health/job/{run.id}").data
     assert health["Items"] == run.health()["Items"] == {"Succeeded": 17, "Failed": 3}
     printed = StringIO()
