@@ -18,6 +18,8 @@ from mkdocs.structure.pages import Page
 
 ROOT: Final = Path(__file__).parents[2]
 PROJECT: Final = "project/"
+_LINK: Final = re.compile(r"\[((?:[^\[\]]|\[[^\[\]]*\])+)\]\(([\w./-]+)(#[\w-]+)?\)")
+"""A link's text may have brackets, as `[tool.orch]` has."""
 log: Final = logging.getLogger("mkdocs.hooks")
 
 
@@ -48,7 +50,7 @@ def with_site_links(markdown: str, page: str) -> str:
             return text
         return f"[{text}]({posixpath.relpath(target, posixpath.dirname(page) or '.')}{anchor})"
 
-    return re.sub(r"\[([^\]]+)\]\(([\w./-]+)(#[\w-]+)?\)", rewrite, markdown)
+    return _LINK.sub(rewrite, markdown)
 
 
 def on_config(config: MkDocsConfig) -> None:
