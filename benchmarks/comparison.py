@@ -1,9 +1,9 @@
-"""orch beside its peers and its previous release: the table and the chart that open docs/reference/benchmarks.md.
+"""orch beside its peers and at a larger size: the table and the chart that open docs/reference/benchmarks.md.
 
-    python -m benchmarks.comparison --nomad BINARY --peers VENV/bin/python [--runs 1] [--only dev,up] > figures.jsonl
+    python -m benchmarks.comparison --nomad BINARY --peers VENV/bin/python [--runs 1] [--only dev,pip] > figures.jsonl
     python -m benchmarks.comparison --draw figures.jsonl    # the table and the chart of saved figures
 
-Runs `mixed`, `functions`, `short_tasks`, `serving` and the parts of `waits`, or those of `--only`, and passes their
+Runs `mixed`, `functions`, `short_tasks`, `serving` and parts of `waits`, or those of `--only`, and passes their
 figures on. The table goes to stderr, with the medians of the runs. Needs root. The peers' environment has `ray[serve]`,
 `uvloop` and `hyperqueue`, on the same interpreter as this command. If a benchmark fails, the others still run, and the
 exit code is 1.
@@ -26,7 +26,7 @@ from benchmarks.picture import Bar, draw_ratios
 from benchmarks.support import add_only, argument_parser, note
 
 HEADING: Final = "orch's speed as a multiple of each peer's, on a logarithmic scale"
-PEERS_OF_WAITS: Final = {"previous": "the previous release", "nomad": "Nomad", "uv": "uv and Python", "ray": "ray.init"}
+PEERS_OF_WAITS: Final = {"nomad": "Nomad", "uv": "uv and Python", "ray": "ray.init"}
 
 
 class Row(NamedTuple):
@@ -65,18 +65,14 @@ def _beside_proxy(unit: str, peer: str, process: str) -> Row:
     return Row(f"CPU µs to proxy a {what}", peer, own, f"serving.{unit}.{process}", is_time=True)
 
 
-def _wait(title: str, name: str, *peers: str) -> tuple[Row, ...]:
-    """A wait beside the previous release, and beside each of these systems."""
-    return tuple(
-        Row(title, PEERS_OF_WAITS[peer], (f"waits.{name}:orch",), f"waits.{name}:{peer}", is_time=True)
-        for peer in ("previous", *peers)
-    )
+def _wait(title: str, name: str, peer: str) -> Row:
+    return Row(title, PEERS_OF_WAITS[peer], (f"waits.{name}:orch",), f"waits.{name}:{peer}", is_time=True)
 
 
-def _list(what: str, name: str) -> tuple[Row, ...]:
-    """A read with many finished jobs, beside the previous release and beside the same read with few jobs."""
-    (row,) = _wait(f"ms for {what}, {{jobs:,}} jobs", f"lists.{name}")
-    return row, row._replace(peer="with 1,000 jobs", peer_figure=f"waits.lists.{name}.few:orch")
+def _list(what: str, name: str) -> Row:
+    """A read with many finished jobs, beside the same read with few jobs."""
+    many, few = f"waits.lists.{name}:orch", f"waits.lists.{name}.few:orch"
+    return Row(f"ms for {what}, {{jobs:,}} jobs", "with 1,000 jobs", (many,), few, is_time=True)
 
 
 class Benchmark(NamedTuple):
@@ -117,27 +113,25 @@ BENCHMARKS: Final = {
             _beside_proxy("chunk", "HAProxy", "haproxy"),
         ),
     ),
-    "dev": Benchmark("waits --only=dev --nomad={nomad}", _wait("s from orch dev to a running job", "dev", "nomad")),
-    "up": Benchmark("waits --only=up", _wait("s for orch up on three hosts", "up")),
+    "dev": Benchmark("waits --only=dev --nomad={nomad}", (_wait("s from orch dev to a running job", "dev", "nomad"),)),
     "pip": Benchmark(
         "waits --only=pip",
         (
-            *_wait("s for a first run with pandas", "pip.first", "uv"),
-            *_wait("s for a second run with pandas", "pip.second", "uv"),
+            _wait("s for a first run with pandas", "pip.first", "uv"),
+            _wait("s for a second run with pandas", "pip.second", "uv"),
         ),
     ),
     "rollout": Benchmark(
-        "waits --only=rollout --nomad={nomad}", _wait("s for a rolling update of five", "rollout", "nomad")
+        "waits --only=rollout --nomad={nomad}", (_wait("s for a rolling update of five", "rollout", "nomad"),)
     ),
-    "serve": Benchmark("waits --only=serve", _wait("s for a first orch serve", "serve")),
     "lists": Benchmark(
         "waits --only=lists --jobs={jobs}",
         (
-            *(row for name in ("status", "overview", "top") for row in _list(f"orch {name}", name)),
-            *(row for name in ("jobs", "allocations", "evaluations") for row in _list(f"the UI's {name}", name)),
+            *(_list(f"orch {name}", name) for name in ("status", "overview", "top")),
+            *(_list(f"the UI's {name}", name) for name in ("jobs", "allocations", "evaluations")),
         ),
     ),
-    "idle": Benchmark("waits --only=idle", _wait("% of a core for an idle orch dev", "idle", "ray")),
+    "idle": Benchmark("waits --only=idle", (_wait("% of a core for an idle orch dev", "idle", "ray"),)),
 }
 ROWS: Final = tuple(row for benchmark in BENCHMARKS.values() for row in benchmark.rows)
 

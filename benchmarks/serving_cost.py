@@ -18,7 +18,7 @@ import aiohttp
 import psutil
 
 from benchmarks.clusters import started
-from benchmarks.serving_parts import HOST, TOKEN, Backend, backend, caller, ingress, judge, ray_serve
+from benchmarks.serving_parts import HOST, TOKEN, Backend, backend, caller, ingress, ray_serve
 from benchmarks.serving_program import BODY, CHUNK, PORT
 from benchmarks.support import report
 from orch.model.serving.endpoints import token_digest
@@ -27,7 +27,6 @@ from tests.support.team_cluster import processes
 CALLERS: Final = 32
 STREAMS: Final = 48
 CHUNKS_A_SECOND: Final = 50
-TARGETS: Final = {"request": 1 / 10, "connection": 1 / 10, "chunk": 1 / 3}
 HAPROXY_PORT: Final = 8004
 HAPROXY: Final = f"""
 global
@@ -93,7 +92,7 @@ def cpu_seconds(process: psutil.Process) -> float:
     return times.user + times.system
 
 
-async def compare(session: aiohttp.ClientSession, proxies: Proxies, options: Namespace) -> bool:
+async def compare(session: aiohttp.ClientSession, proxies: Proxies, options: Namespace) -> None:
     for url in proxies:
         async with session.get(f"{url}/", headers={"Authorization": "Bearer no"}, raise_for_status=False) as response:
             assert response.status == 401, url
@@ -111,23 +110,20 @@ async def compare(session: aiohttp.ClientSession, proxies: Proxies, options: Nam
             costs[unit, name].append((cpu_seconds(process) - before[name]) / count * 1e6)
     for (unit, name), turns in costs.items():
         report(f"serving.{unit}.{name}", median(turns), "µs", turns=[round(turn) for turn in turns])
-    own = {unit: median(costs[unit, "ingress"]) + median(costs[unit, "relay"]) for unit in loads}
-    shares = {unit: own[unit] / median(costs[unit, "ray_serve"]) for unit in loads}
-    verdicts = [judge(f"{unit}.share", share, "of Ray Serve's", TARGETS[unit]) for unit, share in shares.items()]
-    return all(verdicts)
 
 
-async def beside_peers(behind: Backend, peers: Proxies, options: Namespace) -> bool:
+async def beside_peers(behind: Backend, peers: Proxies, options: Namespace) -> None:
     async with (
         ingress(behind, has_tls=False) as (http, plain),
         ingress(behind, has_tls=True) as (https, secure),
         caller(TOKEN, behind.trust) as session,
     ):
         own = {http: {"ingress": plain, "relay": behind.relay}, https: {"ingress_tls": secure}}
-        return await compare(session, own | peers, options)
+        await compare(session, own | peers, options)
 
 
 def measure(options: Namespace) -> bool:
+    """These figures have no target."""
     with (
         backend() as behind,
         haproxy(behind, options.serve_python) as (haproxy_url, haproxy_process),
@@ -135,4 +131,5 @@ def measure(options: Namespace) -> bool:
     ):
         (proxy,) = processes(behind.net, HOST, "ray::ProxyActor")
         peers = {haproxy_url: {"haproxy": haproxy_process}, serve_url: {"ray_serve": proxy}}
-        return asyncio.run(beside_peers(behind, peers, options))
+        asyncio.run(beside_peers(behind, peers, options))
+    return True

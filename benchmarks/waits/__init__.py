@@ -1,6 +1,6 @@
-"""What a person waits for, in turns with the previous release and with a peer.
+"""What a person waits for, in turns with a peer.
 
-    python -m benchmarks.waits [--only dev,up,pip,rollout,serve,lists,idle] [--systems orch,previous,peer] [--runs 1]
+    python -m benchmarks.waits [--only dev,up,pip,rollout,serve,lists,idle] [--systems orch,peer] [--runs 1]
 
     dev      from the start of `orch dev` or `nomad agent -dev` until a job runs
     up       `orch up` with three servers, on three running raylets of this machine
@@ -10,6 +10,5 @@
     lists    everyday reads at 1,000 and at `--jobs` finished jobs on fake nodes; medians of three
     idle     the CPU of an idle `orch dev`; the peer is `ray.init` without a dashboard
 
-The previous release is built from git's history. Needs root. `systems.py` starts the clusters, `lists.py` fills and
-reads a cluster, and `measurements.py` has the rest.
+Needs root. `systems.py` starts the clusters, `lists.py` fills and reads a cluster, and `measurements.py` has the rest.
 """

@@ -14,15 +14,15 @@ from benchmarks import waits
 from benchmarks.support import add_only, argument_parser
 from benchmarks.waits import measurements
 from benchmarks.waits.lists import lists
-from benchmarks.waits.systems import System, previous_release, this_checkout
+from benchmarks.waits.systems import System, this_checkout
 
 NAMES: Final = ("dev", "up", "pip", "rollout", "serve", "lists", "idle")
-SYSTEMS: Final = ("orch", "previous", "peer")
+SYSTEMS: Final = ("orch", "peer")
 BESIDE_NOMAD: Final = ("dev", "rollout")
 
 
-def turns(name: str, releases: list[System], nomad: System | None, jobs: int) -> list[Callable[[], None]]:
-    """One measurement of each release, and then of the peer. Without `nomad`, no peer is measured."""
+def turns(name: str, own: System | None, nomad: System | None, jobs: int) -> list[Callable[[], None]]:
+    """One measurement of orch, unless `own` is None, and then of the peer. Without `nomad`, no peer is measured."""
     measure: Callable[[System], None] = {
         "dev": measurements.first_job,
         "up": measurements.up,
@@ -32,7 +32,7 @@ def turns(name: str, releases: list[System], nomad: System | None, jobs: int) ->
         "lists": partial(lists, jobs=jobs),
         "idle": measurements.idle,
     }[name]
-    steps: list[Callable[[], None]] = [partial(measure, release) for release in releases]
+    steps: list[Callable[[], None]] = [partial(measure, own)] if own else []
     if nomad is None:
         return steps
     peers = {"pip": measurements.packages_with_uv, "idle": measurements.idle_ray}
@@ -53,16 +53,14 @@ def main() -> None:
     if wanted.jobs < 2:
         parser.error("--jobs must be at least 2")
     if "peer" in systems and set(wanted.only) & set(BESIDE_NOMAD) and not binary:
-        parser.error(f"--nomad: {wanted.nomad} is not a program; install Nomad, or pass --systems orch,previous")
+        parser.error(f"--nomad: {wanted.nomad} is not a program; install Nomad, or pass --systems orch")
     nomad = System("nomad", str(Path(binary).absolute()), {"CHECKPOINT_DISABLE": "1"}) if "peer" in systems else None
     # Ray's workers import from the driver's directory, so in a checkout they would run that checkout's orch.
     with tempfile.TemporaryDirectory(prefix="orch-benchmark-") as directory, contextlib.chdir(directory):
-        releases = [this_checkout()] if "orch" in systems else []
-        if "previous" in systems:
-            releases.append(previous_release(Path(directory, "previous")))
+        own = this_checkout() if "orch" in systems else None
         for run in range(wanted.runs):
             for name in wanted.only:
-                steps = turns(name, releases, nomad, wanted.jobs)
+                steps = turns(name, own, nomad, wanted.jobs)
                 for step in reversed(steps) if run % 2 else steps:
                     step()
 

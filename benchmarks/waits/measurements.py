@@ -73,7 +73,6 @@ def up(system: System) -> None:
     """The start of the raylets is not timed."""
     with tempfile.TemporaryDirectory(prefix="r", dir="/tmp") as directory:
         ray = RayCluster(Path(directory), hosts=HOSTS)
-        ray.environment |= system.variables
         flags = f"-servers={HOSTS}", f"-http-port={free_port()}", f"-data-dir={directory}/data", NO_METADATA
         try:
             for number in range(HOSTS):

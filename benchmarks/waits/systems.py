@@ -1,4 +1,4 @@
-"""The releases of orch and the peers that are measured, each started as its users start it."""
+"""orch and the peers that are measured, each started as its users start it."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ import os
 import subprocess
 import tempfile
 import time
-import zipfile
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -21,14 +20,13 @@ from benchmarks.nomad_peer import Ports, dev_command
 from orch.model.errors import OrchError
 from orch.sdk.client.sync_client import Client
 from tests.support.ports import free_port
-from tests.support.releases import build_previous_wheel
 from tests.support.wait import wait_until
 
 POLL_SECONDS: Final = 0.02
 
 
 class System(NamedTuple):
-    """A program with Nomad's command line, and the environment variables that select its release."""
+    """A program with Nomad's command line, and its environment variables."""
 
     name: str
     program: str
@@ -39,16 +37,6 @@ def this_checkout() -> System:
     """The orch of this checkout, compiled as an installation would be."""
     compileall.compile_dir(Path(orch.__file__).parent, quiet=1)
     return System("orch", ORCH, {})
-
-
-def previous_release(directory: Path) -> System:
-    """The last release, unpacked into `directory`, with the dependencies of this checkout."""
-    build_previous_wheel(directory)
-    (wheel,) = directory.glob("*.whl")
-    with zipfile.ZipFile(wheel) as archive:
-        archive.extractall(directory)
-    compileall.compile_dir(directory / "orch", quiet=1)
-    return System("previous", ORCH, {"PYTHONPATH": str(directory)})
 
 
 class Dev(NamedTuple):

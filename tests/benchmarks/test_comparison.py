@@ -41,13 +41,11 @@ def test_a_loss_is_drawn_as_large_as_a_win_by_the_same_factor(results, tmp_path)
     ]
 
 
-def test_a_list_is_compared_with_the_previous_release_and_with_few_jobs(capsys):
+def test_a_list_is_compared_with_the_same_list_of_few_jobs(capsys):
     report("waits.lists.top.few", 100, "ms", system="orch", jobs=1000)
     report("waits.lists.top", 200, "ms", system="orch", jobs=30_000)
-    report("waits.lists.top", 800, "ms", system="previous", jobs=30_000)
     lines = capsys.readouterr().out.splitlines()
     assert table(results_of(lines)).splitlines()[2:] == [
-        "| ms for orch top, 30,000 jobs | the previous release | 200 | 800 | 4x |",
         "| ms for orch top, 30,000 jobs | with 1,000 jobs | 200 | 100 | 0.5x |",
     ]
     assert results_of(lines, BENCHMARKS["idle"].rows) == []
