@@ -38,7 +38,7 @@ def join_deployment(updated: AllocSet, deployment_id: str, *, into: Changes) -> 
 
 
 def _joined(alloc: Allocation, deployment_id: str) -> Allocation:
-    """Each deployment judges an allocation's health anew. Finished work has no health to judge."""
+    """Each deployment resets an allocation's health status. Finished work has no health to check."""
     if alloc.deployment_id == deployment_id or alloc.client_status == COMPLETE:
         return alloc
     return replace(alloc, deployment_id=deployment_id, deployment_status=None)

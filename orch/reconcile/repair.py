@@ -149,7 +149,7 @@ def is_own_canary(alloc: Allocation, admission: Admission) -> bool:
 
 
 def repair_of(bad_copy: Allocation, admission: Admission) -> Placement:
-    """A placement in the slot of a bad copy. The release has lost that slot, and must be admitted to the slot anew."""
+    """A placement in the slot of a bad copy. The release has lost that slot, and must be readmitted to the slot."""
     is_admitted = not admission.is_canarying and admission.admits_without_canaries(None)
     return Placement(name=bad_copy.name, group=admission.group, previous=bad_copy, is_downgrade=not is_admitted)
 

@@ -108,7 +108,7 @@ def _configuration_page() -> str:
 
 
 def _status_page() -> str:
-    """The page with its table of states written anew."""
+    """The page with its table of states regenerated."""
     head = "| State | The job |\n|---|---|\n"
     before, _, table = (DOCS / "reference/status.md").read_text().partition(head)
     rows = "".join(f"| `{state}` | {meaning} |\n" for state, meaning in MEANINGS.items())

@@ -100,7 +100,7 @@ def walk(seed):
         for _ in range(STEPS):
             own = dict(more_actions(world))
             names = [*own, *dict(actions(world))]
-            # Each submission starts the job anew, so ends would be rare without the weights.
+            # Each submission restarts the job, so ends would be rare without the weights.
             weights = [0.2 if name.startswith(("submit", "scale", "edit", "both")) else 1 for name in names]
             taken += rng.choices(names, weights)
             try:

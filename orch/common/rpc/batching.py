@@ -263,7 +263,7 @@ class Link:
                 continue
             if last.deadline == math.inf:
                 response.set_result(message)
-            else:  # the callee misjudges this host's clock, as after a suspension, and starts afresh with a new link
+            else:  # the callee misjudges this host's clock, as after a suspension, so the link must be replaced
                 self.is_usable = False
                 self._expire(response, self._responses)
         if self.in_flight < self._exchanges_needed():

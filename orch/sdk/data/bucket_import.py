@@ -54,7 +54,7 @@ def submit_import(client: Client, url: str, *, publish_as: str, anonymous: bool,
         _copy_program(Path(directory))
         command = ("python", "-m", copy_objects.__name__, json.dumps(location))
         if earlier := _unfinished_import(client, name):
-            # The earlier run only saves downloads, so the import starts anew if that run's files are not to be had.
+            # The earlier run only saves downloads, so the import restarts if that run's files are unavailable.
             with suppress(NotFound, Forbidden, DataLost):
                 resuming: ProgramSettings = {**settings, "resume": earlier}
                 return run_command(*command, **resuming)

@@ -113,7 +113,7 @@ def test_concurrent_lookups_of_an_actor_share_one_request_to_the_head(head: Head
 @pytest.mark.parametrize(
     ("fate", "asked"),
     [
-        pytest.param(ActorUnavailableError("it starts anew", None), 1, id="away for a while"),
+        pytest.param(ActorUnavailableError("it is restarting", None), 1, id="away for a while"),
         pytest.param(ActorDiedError(), 2, id="gone for good"),
     ],
 )

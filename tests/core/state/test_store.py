@@ -55,7 +55,7 @@ def test_a_stale_plan_does_not_overwrite_deployment_health() -> None:
     moved = replace(planned, deployment_id="d2")
     store.apply(store.index + 1, commands.ApplyPlanResults(allocs_updated=(moved,), job=make_job("a")))
     written = store.snapshot().alloc("alloc0")
-    assert written is not None and written.deployment_status is None, "another deployment asks anew"
+    assert written is not None and written.deployment_status is None, "a new deployment resets the health"
 
 
 @pytest.mark.parametrize("healthy", [True, False])

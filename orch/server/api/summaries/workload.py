@@ -87,7 +87,7 @@ def busy_time(state: Snapshot, job: Job, now: int) -> int:
 
 
 def _batch_allocs(state: Snapshot, job: Job) -> list[Allocation]:
-    """The allocations of the present work. A run continues its work in each version, and a job file starts anew.
+    """The allocations of the present work: all of a run's, but only the current version's of a job file.
 
     Stopping a job makes a version without allocations, so the version before the stop counts.
     """
