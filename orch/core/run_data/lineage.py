@@ -4,8 +4,9 @@ The node keeps a `Lineage` for each rank, and writes its findings into the rank'
 `model/run_data/generations.py` reads the parts, and chooses the generation that the next attempt restores.
 
 A program that fails may have left half of a save. So the files that changed before a failure are *suspect* until the
-program makes a new save. Whether the program has saved is a guess. The guess only orders the generations that the next
-attempt tries, and deletes nothing.
+program makes a new save. Whether the program has saved is a guess. The guess orders the generations that the next
+attempt tries, and decides which of them count as good when old generations are deleted. It can be wrong, so
+`generations.kept` also keeps the end of each failed start since the last declared save, as far as there is space.
 
 Example: a program overwrites `model` and then `optimizer` at each save.
 
