@@ -142,7 +142,7 @@ def main() -> None:
     if unknown := [path for path in options.paths if not (path.split("/")[0] == "orch" and (ROOT / path).exists())]:
         parser.error(f"{unknown[0]} is no path in orch/")
     if options.since and not is_commit(options.since):
-        parser.error(f"{options.since} is no commit of this clone; CONTRIBUTING.md lists the commits of the releases")
+        parser.error(f"{options.since} is no commit of this clone; docs/upgrades.md lists the commits of the releases")
     workspace = Workspace(options.state)
     if options.measure == "coverage":
         record(workspace, find_files(workspace.copy, [*COVERAGE_TESTS, *options.tests]))

@@ -13,8 +13,9 @@ ROOT = Path(__file__).parents[2]
 
 
 def previous_commit():
-    """The last release in the table of format versions."""
-    return re.findall(r"^\| \d+ \| (\w+) \(release ", (ROOT / "CONTRIBUTING.md").read_text("utf-8"), re.MULTILINE)[-1]
+    """The last release in the table of feature levels."""
+    page = (ROOT / "docs/upgrades.md").read_text("utf-8")
+    return re.findall(r"^\| \d+ \| [\d.]+ \| (\w+) \|$", page, re.MULTILINE)[-1]
 
 
 def extract_commit(commit, directory, *paths):

@@ -104,6 +104,14 @@ def test_modules_that_pages_name_exist() -> None:
     assert not missing, "\n".join(missing)
 
 
+def test_only_the_page_on_upgrades_and_the_changelog_name_a_version_of_orch_or_a_level() -> None:
+    changelog, upgrades = ROOT / "CHANGELOG.md", generate.DOCS / "upgrades.md"
+    versions = re.findall(r"^## ([\d.]+)$", changelog.read_text(encoding="utf-8"), re.MULTILINE)
+    pattern = re.compile(rf"(?<![\d.])(?:{'|'.join(map(re.escape, versions))})(?!\.?\d)|\blevel \d")
+    naming = {page for page in pages() if pattern.search(page.read_text(encoding="utf-8"))}
+    assert naming == {changelog, upgrades}
+
+
 def test_generated_pages_are_current() -> None:
     stale = [path for path, render in generate.PAGES.items() if (generate.DOCS / path).read_text() != render()]
     assert not stale, "run `python -m scripts.generate`"

@@ -17,7 +17,7 @@ from orch.task.pasting import shell_word
     "[options]",
     option("address", "The running head that this host will join, with or without TLS.", value="host:port"),
     option("name", "A further DNS name or IP address by which other hosts reach this host.", (), "name"),
-    switch("short-health-checks", "Keep Ray's own limits, under which Ray gives up an unreachable host in a minute."),
+    switch("short-health-checks", "Keep Ray's own limits, which declare an unreachable host dead in a minute."),
     is_remote=False,
 )
 def ray_env(call: Call) -> None:

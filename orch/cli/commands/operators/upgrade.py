@@ -30,8 +30,8 @@ def status(call: Call) -> None:
 def finalize(call: Call) -> None:
     """Raise the feature level, after all hosts have been upgraded.
 
-    The new release's features become available, and the previous release can no longer read the cluster's data.
-    The command changes nothing while a server is down, or while a server or a ready node runs an older release.
+    The new version's features become available, and the previous version can no longer read the cluster's data.
+    The command changes nothing while a server is down, or while a server or a ready node runs an older version.
     """
     with call.trying("Error: cannot finalize the upgrade"):
         level = call.send(api.put_operator_upgrade_finalize())["Level"]

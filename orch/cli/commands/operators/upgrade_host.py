@@ -19,7 +19,7 @@ from orch.cluster.upgrade import restart_host
 def restart(call: Call) -> None:
     """Restart one host's agent and actors from the package that is installed there.
 
-    Ray and the tasks keep running. A leader first hands over its leadership. The command returns when the host works
+    Ray and the tasks keep running. A leader first transfers its leadership. The command returns when the host works
     again, and restarts nothing if the servers would lose their quorum. With the previous package, it rolls back.
 
     Example:
