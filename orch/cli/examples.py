@@ -42,7 +42,7 @@ EXAMPLES: Final[dict[str, tuple[tuple[str, str], ...]]] = {
     "job start": _START,
     "status": _STATUS,
     "job status": (*_STATUS, ("-evals web", "include its evaluations")),
-    "exec": _ALLOC_EXEC,
+    "exec": (("baseline nvidia-smi", "run a command in a run"), *_ALLOC_EXEC),
     "alloc exec": _ALLOC_EXEC,
     "monitor": (("-log-level debug", "follow the log of the server that responds"),),
     "fmt": (("-check jobs/", "list the files that need formatting"),),

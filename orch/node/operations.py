@@ -26,6 +26,7 @@ from orch.node.metering.run_usage import figure_of, usage_of
 from orch.node.metering.usage import CoreUsage, CpuTotals, HostCpu
 from orch.node.metering.usage_history import Sample, UsageHistory, Use
 from orch.node.runtime import NodeRuntime
+from orch.node.tasks.entering import in_environment
 from orch.node.watchers.gpu_idle import UTILIZATION
 
 RELEASE_TIMEOUT: Final = 10.0
@@ -91,7 +92,7 @@ class Operations:
         runner.control.signal(signal, task)
 
     def exec(self, alloc_id: str, task: str, command: Sequence[str], *, tty: bool = False) -> ExecSession:
-        """Run a command in a running task. Raises: UserError, NotFound, Forbidden, DriverError."""
+        """Run a command in a running task, and in a run with that run's environment. Raises: OrchError."""
         if not task:
             raise UserError("pass the task's name as the parameter task")
         if not command:
@@ -104,7 +105,10 @@ class Operations:
         if NO_REMOTE_EXEC.of(runner.context.shared.config.options):
             raise Forbidden("the node option disable_remote_exec forbids commands in the tasks of this node")
         driver, handle = runner.running(task)
-        return driver.exec_session(handle, command, tty)
+        declared, directory = runner.context.group.task(task), runner.folders.root / task
+        return driver.exec_session(
+            handle, in_environment(command, runner.job, declared, directory, driver, handle), tty
+        )
 
     def release_volume(self, alloc_id: str, namespace: str, volume_id: str) -> None:
         """Unmount a volume of a terminal allocation. Raises: SystemFailure while it still runs, OrchError."""

@@ -1,7 +1,7 @@
 """Starts this package in a new interpreter.
 
-`entry.py run` starts the run whose input the node has written, `entry.py calls` makes that run's calls, and
-`entry.py PLAN` starts a plan.
+`entry.py run` starts the run whose input the node has written, `entry.py calls` makes that run's calls,
+`entry.py enter COMMAND...` starts a further command in that run, and `entry.py PLAN` starts a plan.
 """
 
 from __future__ import annotations
@@ -40,9 +40,11 @@ def main() -> int:
     assert spec is not None
     package = importlib.util.module_from_spec(spec)
     sys.modules[PACKAGE] = package
-    if sys.argv[1] not in ("run", "calls"):
+    if sys.argv[1] not in ("run", "calls", "enter"):
         return int(importlib.import_module(f"{PACKAGE}.launch").start(json.loads(sys.argv[1]), local))
     package.__path__ = [here + ARCHIVE, here]
+    if sys.argv[1] == "enter":
+        return int(importlib.import_module(f"{PACKAGE}.enter").run(sys.argv[2:], local))
     report = importlib.import_module(f"{PACKAGE}.exception_report")
     if sys.argv[1] == "run":
         report.take(report.task_file())  # that of the attempt before
@@ -62,6 +64,7 @@ def _start_run(local: str) -> int:
         secrets.add(importlib.import_module(f"{PACKAGE}.calls.withheld").texts())
     if sys.argv[1] == "calls":
         return int(importlib.import_module(f"{PACKAGE}.calls.start").run_calls(plan, local))
+    importlib.import_module(f"{PACKAGE}.entering").begin(names or ())
     restore_arguments(into=plan.get("command") or plan.get("script"))
     restore_arguments(SECRET_REQUIREMENTS, into=plan.get("pip"))
     return int(importlib.import_module(f"{PACKAGE}.launch").start_upload(plan, local))

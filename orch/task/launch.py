@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import sys
 
-from . import environment, exception_report, repository
+from . import entering, environment, exception_report, repository
 from .late_variables import LateVariables
 from .layout import OWN
 
@@ -66,11 +66,18 @@ def start(plan: Plan, local: str, *, is_run: bool = False) -> int:
     else:
         from .calls.start import run_calls
 
+        entering.publish(python)
         return run_calls(plan, local)
     if "slurm" in plan:
         from .slurm.batch import batch_command
 
         command = batch_command(plan["slurm"], command, local)
+    if is_gang and not plan.get("ray"):
+        from .processes.member import choose_interface
+
+        choose_interface()
+    if not plan.get("ray"):  # which publishes once its Ray runs
+        entering.publish(python)
     if "array" in plan:
         from pathlib import Path
 

@@ -158,8 +158,11 @@ class PythonDriver:
         config = {"command": "/usr/bin/env", "args": [sys.executable, *arguments]}
         translated = replace(task, config=config, env=env, mounts=(*mounts, *task.mounts))
         if (plan.keys() - {"ray"} or task.env.get("ORCH_PYTHON_PACKAGES")) and LINUX and users.is_root():
-            return replace(self._start_on_overlay(translated, cache), driver=self.name)
-        return replace(self._runner.start_task(translated), driver=self.name)
+            handle = self._start_on_overlay(translated, cache)
+        else:
+            handle = self._runner.start_task(translated)
+        # After an upgrade, the agent has another interpreter than the one that the task can see.
+        return replace(handle, driver=self.name, state={**handle.state, "python": sys.executable})
 
     def _start_on_overlay(self, task: TaskConfig, cache: Path) -> TaskHandle:
         overlay = CacheOverlay.of(task)

@@ -16,7 +16,7 @@ from typing import IO
 
 from ..exception_report import SIGNALLED, write_as_launcher
 from .standard_input import finish_input, open_input
-from .stopping import Stop, stop_signals
+from .stopping import Stop, session_commands, stop_signals
 
 POLL_SECONDS = 0.1
 GRACE_SECONDS = 10.0
@@ -48,7 +48,7 @@ def run_all(command: Sequence[str], environments: Sequence[Mapping[str, str]], c
     def forward(number: int, _: object) -> None:
         signals.append(number)
         if number in stop_numbers:
-            stops.append(Stop(number, _running(children), stops[-1] if stops else None))
+            stops.append(Stop(number, [*_running(children), *session_commands()], stops[-1] if stops else None))
             return
         for child in children:
             child.send_signal(number)

@@ -38,8 +38,8 @@ def _repaired(program: Path) -> Path:
     return program
 
 
-def find_program(name: str) -> str:
-    """Exits if there is no such program."""
+def find_program(name: str, *, is_entered: bool = False) -> str:
+    """Exits if there is no such program. `is_entered`: the command has entered a run, whose end it does not explain."""
     given = Path(shutil.which(name) or name)
     if (program := _repaired(given)) != given:
         return str(program)
@@ -49,7 +49,8 @@ def find_program(name: str) -> str:
             advice = "the upload has no such file. Build the program first, or name its file with -include"
         message = f"{name}: command not found; {advice}"
         print(message, file=sys.stderr)
-        write_as_launcher(NOT_FOUND, message)
+        if not is_entered:
+            write_as_launcher(NOT_FOUND, message)
         sys.exit(NOT_FOUND)
     return found or name
 

@@ -26,7 +26,6 @@ ALONE = (
 
 def run_member(python: str, command: Sequence[str], *, is_launcher: bool) -> int:
     """A launcher such as `torchrun` starts the node's processes itself, so it runs once."""
-    choose_interface()
     count = 1 if is_launcher else max(environment.gpus(), 1)
     environments = [process_variables(os.environ, index, count) for index in range(count)]
     if _has_jax(python):

@@ -21,7 +21,7 @@ import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from .. import environment
+from .. import entering, environment
 from ..layout import OWN
 from ..node_api import get, put
 from .certificates import fetch_certificate
@@ -123,6 +123,7 @@ def _lead(ray: _Ray, command: Sequence[str], rendezvous: tuple[str, int], size: 
                         joined += ready.recv(1) == b"+"
             if problem := ray.check():
                 sys.exit(problem)
+        ray.admit_commands(address)
         return run_all(command, [{**os.environ, "RAY_ADDRESS": address}], ray.check)
 
 
@@ -146,6 +147,7 @@ def _follow(ray: _Ray, rendezvous: tuple[str, int], rank: int) -> int:
             sys.exit(f"rank {rank} got no certificate for this job's Ray, although rank 0 did: start the run again")
         with ray.running([f"--address={head['address']}"], head["token"], is_head=False):
             connection.sendall(b"+")
+            ray.admit_commands(head["address"])
             for number in (signal.SIGINT, signal.SIGTERM):  # the program on rank 0 needs its workers to save its work
                 signal.signal(number, signal.SIG_IGN)
             while not select.select([connection], [], [], 1.0)[0]:
@@ -192,6 +194,10 @@ class _Ray:
             if time.monotonic() > deadline:
                 sys.exit(f"this job's Ray did not start within {START_SECONDS:g} s:\n{self._tail()}")
             time.sleep(POLL_SECONDS)
+
+    def admit_commands(self, address: str) -> None:
+        """Let the commands that enter this task use the Ray at this address."""
+        entering.publish(self._python, {"RAY_ADDRESS": address})
 
     def check(self) -> str:
         """Why Ray no longer runs on this node; empty while it runs."""

@@ -25,6 +25,8 @@ SIGQUIT = 3
 SIGKILL = 9
 SIGVTALRM = 26
 """No script traps this signal, but bash catches all fatal signals as soon as a script has a trap for EXIT."""
+JOINED = ".orch-commands"
+"""In the secrets directory: an empty file for each process of `join_stops`, named by its ID and its start time."""
 SESSION_FIFO = "shell.open"
 """As in `ATTACH` of `orch/cli/commands/shell.py`."""
 SHELLS = frozenset({"sh", "ash", "bash", "busybox", "csh", "dash", "fish", "ksh", "tcsh", "zsh"})
@@ -137,7 +139,41 @@ def descendants(pid: int) -> list[int]:
     return [member for member in _trees([pid]) if member != pid]
 
 
+def join_stops() -> None:
+    """Let a stop of the task reach this process, which is no descendant of the task's first process."""
+    directory = f"{os.environ['NOMAD_SECRETS_DIR']}/{JOINED}"
+    with suppress(OSError):  # the system has no /proc
+        os.makedirs(directory, exist_ok=True)  # noqa: PTH103
+        _joined()
+        os.close(os.open(f"{directory}/{os.getpid()}.{Process(os.getpid()).started}", os.O_WRONLY | os.O_CREAT, 0o600))
+
+
+def _joined() -> list[Process]:
+    """The processes of `join_stops` that still run. The files of the others are deleted."""
+    directory = f"{os.environ.get('NOMAD_SECRETS_DIR')}/{JOINED}"
+    running = []
+    with suppress(OSError):
+        for name in os.listdir(directory):  # noqa: PTH208
+            pid, _, started = name.partition(".")
+            with suppress(OSError, IndexError, ValueError):
+                if (process := Process(int(pid))).started == started:
+                    running.append(process)
+                    continue
+            with suppress(OSError):
+                os.unlink(f"{directory}/{name}")  # noqa: PTH108
+    return running
+
+
 def session_commands() -> list[int]:
+    """The commands of `orch run -in`, and those that are typed into a shell, which no stop signal would end itself."""
+    commands = _shell_commands()
+    for process in _joined():
+        is_interactive = process.name in SHELLS and not any(process.words[1:])
+        commands += _children_by_parent().get(process.pid, []) if is_interactive else [process.pid]
+    return commands
+
+
+def _shell_commands() -> list[int]:
     """The commands that the user of `orch shell` has typed. Their session is no descendant of the task's first process.
 
     The session holds a FIFO open, and runs the interactive shell, which no stop signal would end.

@@ -1,4 +1,4 @@
-"""`alloc exec`: run a command in a task, with a terminal or without."""
+"""`alloc exec`: run a command in a run or in a task, with a terminal or without."""
 
 from __future__ import annotations
 
@@ -13,10 +13,14 @@ from orch.cli.command import Call, command, option, switch
 from orch.cli.display.terminal import is_terminal
 from orch.cli.failure import Failure, said
 from orch.cli.flags import from_first
+from orch.cli.lookup import HEX, even, is_name
+from orch.cli.run_lookup import read_listing
+from orch.cli.runs.entering import RANK, chosen_task
 from orch.cli.task_choice import GROUP, JOB, TASK, chosen_alloc, only_task
 from orch.cli.websocket import WebSocket
 from orch.common.platform import terminal
 from orch.model.errors import OrchError
+from orch.sdk.client import api
 from orch.sdk.client.request import at
 
 CHUNK = 32 * 1024
@@ -35,28 +39,52 @@ def has_terminal() -> bool:
 
 
 @command(
-    "[options] <allocation> <command> [<args>...]",
+    "[options] <run | allocation> <command> [<args>...]",
     switch("i", "Forward standard input to the command.", default=True),
     switch("t", "Allocate a pseudo-terminal. Default: true if standard input and output are terminals."),
     ESCAPE,
     JOB,
     GROUP,
     TASK,
+    RANK,
     takes=(0, 100000),
     forwards=from_first,
 )
 def execute(call: Call) -> int:
-    """Run a command inside a running task.
+    """Run a command inside a run or a running task.
 
-    Exits with the command's exit code. Flags after the allocation belong to the command.
+    In a run, the command has the run's directory, Python, packages, variables and secrets. A run is named by its ID,
+    its name or a pattern.
+
+    Exits with the command's exit code. Flags after the run or the allocation belong to the command.
     """
-    alloc, words = chosen_alloc(call)
-    if not words:
-        raise call.usage_error("Name the command to run after the allocation")
-    task = only_task(alloc, call.text("task"))
+    words = call.args[1:]
+    if call.args and not words:
+        raise call.usage_error("Name the command to run after the run or the allocation")
+    if _names_run(call):
+        found = chosen_task(call, call.args[0])
+        alloc_id, task = found.alloc_id, call.text("task") or found.task
+    elif call.has("rank"):
+        raise call.usage_error("-rank chooses among the allocations of a run, so name the run without -job")
+    else:
+        alloc = chosen_alloc(call)[0]
+        alloc_id, task = alloc["ID"], only_task(alloc, call.text("task"))
     with_terminal = call.on("t") if call.has("t") else has_terminal()
     escape = "" if call.text("e") == "none" else call.text("e")
-    return run_in(call, alloc["ID"], {"task": task, "command": words}, call.on("i"), with_terminal, escape)
+    return run_in(call, alloc_id, {"task": task, "command": words}, call.on("i"), with_terminal, escape)
+
+
+def _names_run(call: Call) -> bool:
+    """A word such as `face` may be either. An allocation wins, as in Nomad."""
+    if not call.args or call.on("job") or call.program == "nomad" or is_name(call.args[0]):
+        return False
+    word = call.args[0]
+    if len(word) < 2 or not HEX.issuperset(word):
+        return True
+    if call.optional(api.get_allocations(prefix=even(word), namespace=call.namespace or "*")):
+        return False
+    listing = read_listing(call, match=word, finished=1)
+    return bool(listing and listing.jobs)
 
 
 def run_in(
@@ -74,7 +102,14 @@ def run_in(
         ):
             return connect(call, socket, is_interactive, with_terminal, escape.encode())
     except OrchError as error:
-        raise Failure(f"Error: cannot run the command in the task: {said(error)}") from error
+        raise Failure(f"Error: cannot run the command in the task: {explained(error)}") from error
+
+
+def explained(error: OrchError) -> str:
+    """Why an exec session has failed. The server's denial is Nomad's, which names no capability."""
+    if str(error) == "Permission denied":
+        return f"{said(error)}. The token needs the capability alloc-exec, and alloc-node-exec without isolation"
+    return said(error)
 
 
 def connect(call: Call, socket: WebSocket, is_interactive: bool, with_terminal: bool, escape: bytes) -> int:
