@@ -10,6 +10,19 @@ from .packages.pins import Pins
 from .slurm.job import SlurmPlan
 
 
+class UploadRules(TypedDict):
+    """How the submitter has chosen the working directory's files. Paths and patterns start at its top."""
+
+    root: str
+    """A digest of that directory's path."""
+    whole: bool
+    needed: list[str]
+    include: list[str]
+    exclude: list[str]
+    written: list[str]
+    env_files: list[str]
+
+
 class Plan(TypedDict, total=False):
     """A plan has `script` (arguments of the interpreter), `command`, or else `calls` of a function."""
 
@@ -43,5 +56,6 @@ class Plan(TypedDict, total=False):
     writable: list[str]
     scratch: list[str]
     """The paths whose files are no results, from the task directory."""
+    upload: UploadRules
     nodes: int
     ray: bool

@@ -17,6 +17,7 @@ from orch.cli.command import COMMON
 from orch.cli.commands.job import run as job_run
 from orch.cli.failure import Failure
 from orch.cli.flags import Flag, divide
+from orch.cli.runs.entering import RANK
 from orch.cli.runs.run_flags import ARRAY_FLAGS, PROGRAM_FLAGS, RUN_FLAGS
 from orch.task.pasting import shell_command
 
@@ -27,6 +28,11 @@ FLAGS: Final = (
     Flag("stdin", "Read the standard input to its end, and upload it before the run starts.", section="Files and data"),
 )
 """The flags that only a program takes."""
+IN_FLAGS: Final = (
+    Flag("in", "Send the changed files to this run, and start the program there instead of in a new run.", "", "run"),
+    RANK,
+)
+"""After the program these two are the program's, since programs such as openssl have flags of these names."""
 _OF_JOB_RUN: Final = tuple(flag for flag in job_run.run.flags if flag not in COMMON and flag.name != "output")
 SHARED_FLAGS: Final = (
     *(flag for flag in _OF_JOB_RUN if flag.name in ("detach", "wait", "logs")),
@@ -39,7 +45,7 @@ JOB_FILES: Final = (".hcl", ".nomad", ".json")
 SHELL_SCRIPTS: Final = (".sh", ".bash")
 OTHER_JOB_FILES: Final = "A job file whose name does not end in .hcl, .nomad or .json needs `orch job run`"
 
-_KNOWN: Final = {flag.name: flag for flag in (*FLAGS, *SHARED_FLAGS, *JOB_FLAGS, *COMMON)}
+_KNOWN: Final = {flag.name: flag for flag in (*FLAGS, *IN_FLAGS, *SHARED_FLAGS, *JOB_FLAGS, *COMMON)}
 _LAUNCHER: Final = re.compile(r"python[\d.]*|bash|sh|torchrun|accelerate|deepspeed|uv")
 _HABITS: Final = {"time": "time-limit", "mem": "memory", "d": "detach", "e": "env", "o": "output", "gres": "gpus"}
 """The flags of other tools for which spelling suggests the wrong flag, or none."""

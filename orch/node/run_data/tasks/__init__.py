@@ -3,6 +3,7 @@
 - `declared.py`      the paths that a task declares, and its place in a generation
 - `restore.py`       chooses a generation, and fills the task directory
 - `baseline.py`      remembers what the task started with, and has stored since
+- `sent_files.py`    adds the files of `orch run -in` to that baseline
 - `polls.py`         the timers of a running task
 - `storer.py`        takes a rank through the rounds of its generations
 - `declarations.py`  the saves that a program declares complete

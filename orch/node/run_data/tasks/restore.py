@@ -42,7 +42,7 @@ from orch.model.util.sizes import MIB
 from orch.node.run_data.host.cache import CachedSource
 from orch.node.run_data.host.scanner import MAX_PATH_BYTES, Cursor, walk
 from orch.node.run_data.host.writer import Ownership, Writer
-from orch.node.run_data.tasks import earlier_attempt
+from orch.node.run_data.tasks import earlier_attempt, sent_files
 from orch.node.run_data.tasks.baseline import load_baseline, load_lineage, save_baseline, save_lineage
 from orch.node.run_data.tasks.declared import (
     keeps_all,
@@ -109,6 +109,7 @@ class Restore:
         """After a reboot: write the upload again, but not the checkpoint and outputs, which the store may lack."""
         upload = self._upload(self._describe(), self._cached)
         entries = tree.overlay(upload, Manifest())
+        sent_files.forget(self._context)
         self._write_entries(
             {path: entry for path, entry in entries.items() if not tree.is_within(path, self._paths.roots)}, {}
         )
@@ -198,6 +199,7 @@ class Restore:
             last = merge(read_ranks(self._transfer.remote, own[0])) if own else last
         # The store soon drops a generation that only repeats another. A node of 0.6.0 has not compared its new files.
         is_repeat = bool(own and repeated_id(own[0], own))
+        sent_files.forget(context)
         cleared = earlier_attempt.clear(context, earlier, last.entries if is_repeat else last.stored_entries)
         # If the restore is interrupted, the next start must not take the files for the task's own.
         lineage = load_lineage(context)

@@ -34,6 +34,7 @@ from orch.node.run_data.tasks.declared import (
 )
 from orch.node.run_data.tasks.item_mark import Mark, read_mark
 from orch.node.run_data.tasks.publishing import check_gang, check_group, commit_candidates
+from orch.node.run_data.tasks.sent_files import with_sent_files
 from orch.node.run_data.tasks.snapshot import FileChanged, Snapshot
 from orch.node.run_data.tasks.transfers import Notices, Transfer
 from orch.node.run_data.tasks.undeclared import Undeclared, files_beyond_local, find_undeclared, unreadable_files
@@ -58,6 +59,7 @@ class Storer:
         self._notices = notices
         self._subject = subject
         self._part = subject.part
+        self._baseline = subject.baseline
         self._uploader = Uploader(context, subject)
         self._capture = Capture(context.directory, subject, self._uploader, TIMING, find_freezer)
         self._pacer = self._capture.pacer
@@ -283,6 +285,8 @@ class Storer:
         At a limit, this waits for room for the outputs. Undeclared files never cost the checkpoint or the declared
         outputs, and the result says which of them are not stored. Raises: OrchError, OSError.
         """
+        self._baseline = with_sent_files(self._context, self._subject.baseline, self._subject.paths.roots)
+        self._uploader.compare_with(self._baseline)
         is_first = may_skip and not self._part.number and self._part.ranks == 1
         self._part = replace(self._part, number=max(time.time_ns() // 1000, self._part.number) + 1)
         undeclared = self._undeclared()
@@ -368,7 +372,7 @@ class Storer:
         listing = self._capture.seen.listing
         outputs = self._subject.paths.outputs
         present = {path: listing[path] for path in outputs if path in listing}
-        written = present if self._part.ranks > 1 else self._subject.baseline.written(present)
+        written = present if self._part.ranks > 1 else self._baseline.written(present)
         directories = {path for path, status in present.items() if status.kind is Kind.DIRECTORY}
         return [path for path in outputs if path not in written and path not in directories]
 
@@ -381,7 +385,7 @@ class Storer:
         beyond = () if context.task.artifacts else files_beyond_local(context.directory, declared)
         if mark.takes_all:
             return Undeclared(beyond=beyond)
-        found = find_undeclared(context.directory, declared, self._subject.baseline, scratch_paths(context))
+        found = find_undeclared(context.directory, declared, self._baseline, scratch_paths(context))
         found = found._replace(beyond=beyond)
         if context.alloc.fills_disk:  # the node needs the space now, so the run keeps only what it has reserved
             disk = context.alloc.group.ephemeral_disk

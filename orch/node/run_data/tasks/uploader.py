@@ -74,6 +74,10 @@ class Uploader:
         self.final_manifest = Manifest()
         """What the task left at its last exit."""
 
+    def compare_with(self, baseline: tree.Baseline) -> None:
+        """From now on, this baseline says what the run has written."""
+        self._baseline = baseline
+
     def declared_files(self, listing: tree.Listing) -> tree.Listing:
         """What the run wrote, and on rank 0 also the unchanged uploads inside the declared directories."""
         written = self._baseline.written(listing)

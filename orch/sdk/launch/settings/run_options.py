@@ -44,8 +44,9 @@ from orch.sdk.launch.uploads.git_directory import git_directory
 from orch.sdk.launch.uploads.libraries import SAVING, saving_package
 from orch.sdk.launch.uploads.named_copies import warn_of_named_copies
 from orch.sdk.launch.uploads.project_files import Tree, further_files, survey
+from orch.sdk.launch.uploads.upload_rules import rules_of
 from orch.task.environment import HAS_PACKAGES, KILL_SIGNAL, RELEASE_VARIABLE, has_packages
-from orch.task.plan import Plan
+from orch.task.plan import Plan, UploadRules
 
 log: Final = logging.getLogger("orch.sdk")
 
@@ -269,7 +270,9 @@ class RunOptions:
                 raise BadRequest(f"the scratch path {name} is in {top_name}, which is stored whole: write it elsewhere")
         return paths
 
-    def _selection(self, needed: tuple[Path, ...], further: upload.Files, checkpoint: str) -> tuple[Tree, upload.Files]:
+    def _selection(
+        self, needed: tuple[Path, ...], further: upload.Files, checkpoint: str
+    ) -> tuple[Tree, upload.Files, UploadRules]:
         """Without a working directory or a project, only `include` and what the installation reads are uploaded."""
         include = self.settings.get("include", ())
         hidden = [f"./{path}" for path in self._data.hidden_paths(self.root, needed)]
@@ -286,7 +289,12 @@ class RunOptions:
             raise BadRequest(f"cannot upload {self.root}: {error}; omit the file with -exclude or exclude=") from error
         for note in tree.notes():
             log.warning("%s", note)
-        return tree, further
+        if not whole:  # a function's modules
+            needed += tuple(tree.root / key.removeprefix("code/") for key in further if key.startswith("code/"))
+        rules = rules_of(
+            tree.root, needed, whole=whole, include=include, exclude=exclude, written=written, env_files=env_files
+        )
+        return tree, further, rules
 
     @property
     def _earlier_id(self) -> str:
@@ -387,7 +395,8 @@ class RunOptions:
         if saving:
             plan["saving"] = SAVING
         entries = {**entries, **environment.packages.outside}
-        tree, entries = self._selection((*needed, *environment.packages.paths), entries, _checkpoint_of(kept, plan))
+        needed += tuple(environment.packages.paths)
+        tree, entries, plan["upload"] = self._selection(needed, entries, _checkpoint_of(kept, plan))
         warn_of_named_copies(client, namespace, tree)
         git = git_state.state_of(self.root) if self.uploads_directory else None
         repository = git_directory(self.root, git, tree) if git else {}

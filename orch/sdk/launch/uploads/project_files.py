@@ -31,6 +31,7 @@ from orch.sdk.launch.uploads.credentials import (
 from orch.sdk.launch.uploads.ignored import IGNORE_FILE, Ignored
 from orch.task.pasting import shell_word
 
+MODE_BITS: Final = 0o755 if WINDOWS else 0o777
 _NEVER: Final = frozenset({".git", "__pycache__", KEPT})
 PLACEHOLDERS: Final = (".gitkeep", ".gitignore", ".keep")
 """Files that only keep a directory in git."""
@@ -100,17 +101,20 @@ class Tree:
                 f"{name}: let the run write to another directory, or add -include {shell_word(name)}"
             )
 
-    def would_omit(self, name: str) -> bool:
-        """Whether a file that no longer exists would be excluded or skipped, or looks like credentials."""
+    def would_exclude(self, name: str) -> bool:
+        """Whether a file that no longer exists would be excluded."""
         places = (name, *parents(name))
         is_excluded = any(
             place == pattern or _is_match(place.split("/"), pattern.split("/"))
             for pattern in self.exclude_patterns
             for place in places
         )
-        is_skipped = any(place in self.skipped or place in self.written for place in places)
-        is_excluded = is_excluded or self.excludes(name) or "." in self.exclude_patterns
-        return is_excluded or is_skipped or is_named_like_credentials(name)
+        return is_excluded or self.excludes(name) or "." in self.exclude_patterns
+
+    def would_omit(self, name: str) -> bool:
+        """Whether a file that no longer exists would be excluded or skipped, or looks like credentials."""
+        is_skipped = any(place in self.skipped or place in self.written for place in (name, *parents(name)))
+        return self.would_exclude(name) or is_skipped or is_named_like_credentials(name)
 
     def notes(self) -> list[str]:
         """A line for each reason why something is not uploaded, and warnings about `exclude`."""
@@ -128,6 +132,20 @@ class Tree:
         if self.overruled_excludes:
             lines.append(f"Warning: excluded, but uploaded because the run needs it: {listed(self.overruled_excludes)}")
         return lines
+
+
+def link_target(tree: Tree, name: str) -> str:
+    """Where a link of the tree points in the run."""
+    return os.path.relpath(tree.links[name], (tree.root / name).parent).replace(os.sep, "/")
+
+
+def mode_of(descriptor: int, status: os.stat_result) -> int:
+    """The mode that a newly opened file gets in the run."""
+    mode = status.st_mode & MODE_BITS
+    if WINDOWS:  # which has no execute bit
+        mode |= 0o111 * os.read(descriptor, 4).startswith((b"#!", b"\x7fELF"))
+        os.lseek(descriptor, 0, os.SEEK_SET)
+    return mode
 
 
 def _is_match(parts: Sequence[str], pattern: Sequence[str]) -> bool:

@@ -28,13 +28,12 @@ from orch.sdk.client.sync_client import Client
 from orch.sdk.launch.retries import RETRY_SECONDS
 from orch.sdk.launch.transfers import BINARY, OUTAGE_SECONDS, Meter, listed, open_store, parents, shown
 from orch.sdk.launch.uploads import libraries, upload_index
-from orch.sdk.launch.uploads.project_files import Stamp, Tree, stamp_of
+from orch.sdk.launch.uploads.project_files import MODE_BITS, Stamp, Tree, link_target, mode_of, stamp_of
 from orch.task import entry as task_entry
 from orch.task import repository
 from orch.task.layout import OWN
 
 TRIES: Final = 3
-MODE_BITS: Final = 0o755 if WINDOWS else 0o777
 _CODE: Final = b"local/code/"
 _STABLE: Final = (
     f"lib/{task_entry.PACKAGE}",
@@ -130,9 +129,9 @@ class Upload:
             status = os.stat(f"{root}/{name}")
             mode = status.st_mode & MODE_BITS
             entries.append(Entry(_CODE + os.fsencode(name), Kind.DIRECTORY, mode, status.st_mtime_ns))
-        for name, final_target in self._tree.links.items():
+        for name in self._tree.links:
             link = root / name
-            target = os.fsencode(os.path.relpath(final_target, link.parent).replace(os.sep, "/"))
+            target = os.fsencode(link_target(self._tree, name))
             digest = digest_of(os.fsencode(os.readlink(link)))  # by which a download knows that the link is unchanged
             modified = link.lstat().st_mtime_ns
             entries.append(Entry(_CODE + os.fsencode(name), Kind.SYMLINK, 0o777, modified, 0, digest, target=target))
@@ -221,11 +220,7 @@ def pack_file(packer: Packer, path: bytes, source: bytes) -> Stamp:
     descriptor = os.open(source, os.O_RDONLY | BINARY)
     try:
         status = os.fstat(descriptor)
-        mode = status.st_mode & MODE_BITS
-        if WINDOWS:  # which has no execute bit
-            mode |= 0o111 * os.read(descriptor, 4).startswith((b"#!", b"\x7fELF"))
-            os.lseek(descriptor, 0, os.SEEK_SET)
-        entry = Entry(path, Kind.FILE, mode, status.st_mtime_ns, status.st_size)
+        entry = Entry(path, Kind.FILE, mode_of(descriptor, status), status.st_mtime_ns, status.st_size)
         packer.add_file(entry, functools.partial(os.read, descriptor))
     except OSError as error:
         error.filename = source
