@@ -57,6 +57,13 @@ def test_pips_sources_reach_the_run(node, url, file, lines, version):
 
 
 @pytest.mark.slow
+def test_the_owners_constraints_reach_the_run(node, url, tmp_path):
+    make_wheel(tmp_path / "served/public/kit", "kit", "1")
+    write(node.upload, {"limits.txt": "kit<2"})
+    assert submit_with(node, {}, PIP_CONSTRAINT=str(node.upload / "limits.txt")) == {"kit": "1"}
+
+
+@pytest.mark.slow
 def test_an_index_whose_login_stayed_behind_fails_the_run(node, url, tmp_path):
     with serving(tmp_path / "served", login="me:word") as closed:
         write(node.upload, {"requirements.txt": f"--extra-index-url {closed}/private\nkit"})

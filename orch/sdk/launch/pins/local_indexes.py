@@ -1,4 +1,4 @@
-"""The indexes that an installation on the submitter's machine would use.
+"""The indexes that an installation on the submitter's machine would use, with the settings of `local_choices`.
 
 Without them, a run installs the public namesake of a private package. Only the user's own settings count: a file such
 as `/etc/pip.conf` describes one machine, and a node has its own.
@@ -13,6 +13,7 @@ from typing import Final
 
 from orch.model.errors import BadRequest
 from orch.model.spec.python.run_settings import RunSettings
+from orch.sdk.launch.pins import local_choices
 from orch.sdk.launch.pins.documents import Table, inline_metadata, items, load, table, text, texts
 from orch.sdk.launch.pins.workspace import workspace_of
 from orch.task.packages import pip_settings
@@ -22,10 +23,15 @@ PIP_INDEXES: Final = ("PIP_INDEX_URL", "PIP_EXTRA_INDEX_URL")
 UV_INDEXES: Final = ("UV_DEFAULT_INDEX", "UV_INDEX", "UV_INDEX_URL", "UV_EXTRA_INDEX_URL")
 _WITHOUT_FILES: Final = ("PIP_CONFIG_FILE", "PIP_NO_INDEX", "UV_CONFIG_FILE", "UV_NO_CONFIG")
 """A run with one of these variables has replaced the user's configuration."""
-NO_SECRETS: Final = ("PIP_TRUSTED_HOST", "PIP_NO_INDEX", "UV_INDEX_STRATEGY")
+_NO_SECRETS: Final = ("PIP_TRUSTED_HOST", "PIP_NO_INDEX", "UV_INDEX_STRATEGY")
 """Every other variable has addresses, and any part of an address may be a token."""
 _SEPARATORS: Final = {"UV_INDEX": " ", "UV_EXTRA_INDEX_URL": " ", "UV_FIND_LINKS": ","}
 """uv's variables that are lists."""
+
+
+def is_secret(name: str, value: str) -> bool:
+    """For a variable that this module has added to a run."""
+    return name not in _NO_SECRETS and not local_choices.is_plain_choice(name, value)
 
 
 def of_settings(settings: RunSettings, root: Path, shell: Mapping[str, str], given: Collection[str]) -> dict[str, str]:
@@ -92,7 +98,7 @@ def _for_pip(root: Path, shell: Mapping[str, str], given: Collection[str]) -> di
     found = {name: " ".join(value.split()) for name, value in _set_in(variables, names, given).items()}
     if found.keys().isdisjoint(PIP_INDEXES):
         found |= _indexes_of_uv(shell, given)
-    return found
+    return found | local_choices.of_pip(variables, root, given)
 
 
 def _may_have_packages(link: str, root: Path) -> bool:
@@ -102,15 +108,20 @@ def _may_have_packages(link: str, root: Path) -> bool:
 
 
 def _for_uv(shell: Mapping[str, str], given: Collection[str], own: Sequence[Table]) -> dict[str, str]:
-    """uv asks the indexes of its variables, then those of the project's settings, `own`, then those of the user."""
-    if _names_an_index(given):
-        return {}
-    found = _set_in(shell, (*UV_INDEXES, "UV_FIND_LINKS", "UV_INDEX_STRATEGY"), given)
-    if not _reads_files(given) or shell.get("UV_NO_CONFIG"):
-        return found
+    """`own` are the project's settings."""
     home = shell.get("XDG_CONFIG_HOME") or shell.get("APPDATA") or Path(shell.get("HOME", "/"), ".config")
     path = Path(shell.get("UV_CONFIG_FILE") or Path(home, "uv/uv.toml"))
-    for name, value in _below_project(path, own).items():
+    of_user = load(path) if _reads_files(given) and not shell.get("UV_NO_CONFIG") else {}
+    choices = local_choices.of_uv(shell, of_user, own, given)
+    if _names_an_index(given):
+        return choices
+    return choices | _merged_indexes(shell, _below_project(path, of_user, own), given)
+
+
+def _merged_indexes(shell: Mapping[str, str], of_user: Mapping[str, str], given: Collection[str]) -> dict[str, str]:
+    """uv asks the indexes of its variables, then those of the project's settings, then those of the user."""
+    found = _set_in(shell, (*UV_INDEXES, "UV_FIND_LINKS", "UV_INDEX_STRATEGY"), given)
+    for name, value in of_user.items():
         if name == "UV_DEFAULT_INDEX" and "UV_INDEX_URL" in found:
             continue
         if value and name not in given:
@@ -121,9 +132,8 @@ def _for_uv(shell: Mapping[str, str], given: Collection[str], own: Sequence[Tabl
     return found
 
 
-def _below_project(path: Path, own: Sequence[Table]) -> dict[str, str]:
+def _below_project(path: Path, settings: Table, own: Sequence[Table]) -> dict[str, str]:
     """The user's `uv.toml` as variables that override none of the project's settings. Raises: BadRequest."""
-    settings = load(path)
     of_project = [table(index) for tables in own for index in items(tables, "index")]
     has_others = any(not index.get("explicit") for index in of_project)
     default, others = text(settings, "index-url"), []

@@ -13,7 +13,7 @@ from typing import Any, Final, assert_never, cast
 
 from orch.model.errors import BadRequest
 from orch.model.spec.python.run_settings import RunSettings
-from orch.sdk.launch.pins import conda, local_indexes
+from orch.sdk.launch.pins import conda, local_choices, local_indexes
 from orch.sdk.launch.project.table import SETTINGS
 from orch.sdk.launch.uploads.credentials import is_invitation, is_named_like_credentials
 from orch.sdk.launch.uploads.project_files import matching_names
@@ -105,8 +105,10 @@ def _is_hidden_or_outside(path: str, directory: Path) -> bool:
 def _installation(name: str, settings: Mapping[str, Any], directory: Path) -> Iterator[str]:
     """An installation gets the user's indexes, and the files that its requirements name at any depth."""
     env = {key: str(value) for key, value in settings.get("env", {}).items()}
-    for variable in local_indexes.of_settings(cast(RunSettings, {name: settings[name]}), directory, os.environ, ()):
-        yield f"pass your package index, {variable}, with any credentials in it"
+    installed = cast(RunSettings, {name: settings[name]})
+    for variable, value in local_indexes.of_settings(installed, directory, os.environ, ()).items():
+        if not local_choices.is_plain_choice(variable, value):
+            yield f"pass your package index, {variable}, with any credentials in it"
     lines = []
     for entry in listed(settings[name]):
         named = re.fullmatch(r"-r\s*(.+)|([^@]+\.txt)", entry)

@@ -114,8 +114,8 @@ def with_indexes_of_script(variables: RunVariables, script: Path, root: Path, sh
 
 
 def _with_indexes(variables: RunVariables, indexes: Mapping[str, str]) -> RunVariables:
-    public = {name: value for name, value in indexes.items() if name in local_indexes.NO_SECRETS}
-    secrets = {name: value for name, value in indexes.items() if name not in public}
+    secrets = {name: value for name, value in indexes.items() if local_indexes.is_secret(name, value)}
+    public = {name: value for name, value in indexes.items() if name not in secrets}
     return RunVariables({**variables.public, **public}, {**variables.secrets, **secrets})
 
 

@@ -82,3 +82,46 @@ def test_a_flat_index_of_the_user_is_rejected_unless_the_project_has_it(tmp_path
         variables_of({"project": "."}, tmp_path, shell)
     write(tmp_path, {"pyproject.toml": f"[project]\n[[tool.uv.index]]\n{index}"})
     assert variables_of({"project": "."}, tmp_path, shell).secrets == {}
+
+
+@cases(
+    "settings, shell, public",
+    a_variable_of_pip=({"pip": ["a"]}, {"PIP_PRE": "1", "PIP_CACHE_DIR": "/c"}, {"PIP_PRE": "1"}),
+    beside_the_runs_own_index=({"pip": ["a"], "env": PIP}, {"PIP_NO_DEPS": "1"}, {"PIP_NO_DEPS": "1"}),
+    the_runs_own_value_wins=({"pip": ["a"], "env": {"PIP_PRE": "0"}}, {"PIP_PRE": "1"}, {"PIP_PRE": "0"}),
+    the_users_pip_conf=({"pip": ["a"]}, {"PIP_CONFIG_FILE": "pip.conf"}, {"PIP_ONLY_BINARY": "numpy scipy"}),
+    a_variable_of_uv=({"project": "."}, {"UV_RESOLUTION": "lowest", "PIP_PRE": "1"}, {"UV_RESOLUTION": "lowest"}),
+    the_users_uv_toml_below_the_project=(
+        {"project": "."},
+        {"UV_CONFIG_FILE": "user.toml"},
+        {"UV_EXCLUDE_NEWER": "7 days", "UV_NO_BUILD": "1", "UV_NO_BINARY_PACKAGE": "a b"},
+    ),
+    a_run_without_packages=({}, {"PIP_PRE": "1", "UV_RESOLUTION": "lowest"}, {}),
+)
+def test_settings_that_choose_versions_go_with_the_run(tmp_path, monkeypatch, settings, shell, public):
+    files = {
+        "pyproject.toml": "[project]\n[tool.uv]\nresolution = 'highest'",
+        "pip.conf": "[install]\nonly-binary =\n  numpy\n  scipy\ntimeout = 5",
+        "user.toml": "exclude-newer = '7 days'\nresolution = 'lowest'\nno-build = true\nno-binary-package = ['a', 'b']",
+    }
+    write(tmp_path, files)
+    monkeypatch.chdir(tmp_path)
+    sent = variables_of(settings, tmp_path, shell).public
+    assert {name: value for name, value in sent.items() if name not in PIP} == public
+
+
+def test_a_constraints_file_is_named_from_the_upload_and_an_address_is_a_secret(tmp_path, monkeypatch):
+    write(tmp_path, {"sub/limits.txt": ""})
+    monkeypatch.chdir(tmp_path / "sub")
+    shell = {"PIP_CONSTRAINT": "limits.txt", "PIP_BUILD_CONSTRAINT": "https://token@private.example/limits.txt"}
+    variables = variables_of({"pip": ["a"]}, tmp_path, shell)
+    assert variables.public == {"PIP_CONSTRAINT": "sub/limits.txt"}
+    assert variables.secrets == {"PIP_BUILD_CONSTRAINT": "https://token@private.example/limits.txt"}
+
+
+def test_a_constraints_file_outside_the_upload_is_rejected_unless_the_run_drops_it(tmp_path):
+    shell = {"PIP_CONSTRAINT": str(tmp_path / "limits.txt")}
+    with pytest.raises(BadRequest, match=r"outside the upload .* `-env PIP_CONSTRAINT=` to install without it"):
+        variables_of({"pip": ["a"]}, tmp_path / "upload", shell)
+    dropped = variables_of({"pip": ["a"], "env": {"PIP_CONSTRAINT": ""}}, tmp_path / "upload", shell)
+    assert dropped.public == {"PIP_CONSTRAINT": ""}
