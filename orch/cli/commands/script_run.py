@@ -178,6 +178,8 @@ def _report_schedule(call: Call, job: JobHandle) -> None:
 
 def attach(call: Call, job: JobHandle, settings: ProgramSettings, piped: PipedInput | None) -> int:
     """Follow a run to its end, and return its exit code. An array has no `piped` input."""
+    from orch.sdk.jobs.job_text import Deadlock
+
     try:
         with ExitStack() as stack:
             announce(call, job, settings, into=stack)
@@ -187,6 +189,9 @@ def attach(call: Call, job: JobHandle, settings: ProgramSettings, piped: PipedIn
                 return follow_array(call, job, settings)
             forward_run(call, job, call.texts("port"), into=stack)
             problem, stream_error, stderr = _follow(call, job, piped)
+    except Deadlock as error:
+        job.stop()
+        raise Failure(f"Error: {error}\nStopped job {job.id}. With -detach, it would start after its parent") from error
     except KeyboardInterrupt as interrupt:
         job.stop()
         call.warn(f"Stopped job {job.id}")
@@ -264,6 +269,7 @@ def _explain_failure(call: Call, job: JobHandle, problem: str) -> int:
 def _follow(call: Call, job: JobHandle, piped: PipedInput) -> tuple[str, str, str]:
     """Copy the script's streams until its exit. Returns why the script failed, why a stream did, and stderr's end."""
     from orch.cli.runs.run_streams import RunStreams
+    from orch.sdk.jobs.job_text import Deadlock
 
     over = Event()
     Thread(target=_announce_requeues, args=(call, job, over), daemon=True).start()
@@ -274,6 +280,8 @@ def _follow(call: Call, job: JobHandle, piped: PipedInput) -> tuple[str, str, st
         job.wait("complete", timeout=math.inf)
     except Forbidden as error:
         raise Failure(f"Error: {error}\nJob {job.id} keeps running, but this token cannot follow the job") from error
+    except Deadlock:
+        raise
     except OrchError as error:
         problem = str(error).partition("\n")[0]  # the rest is the end of stderr, which is on the screen
     except KeyboardInterrupt:

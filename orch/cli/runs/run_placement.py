@@ -145,12 +145,12 @@ class _LoggedLines:
 
 
 def _await_start(call: Call, job: JobHandle, line: _DrawnLine | _LoggedLines) -> bool:
-    """Show each new reason for the wait. Returns whether the run has started; if not, the run has ended."""
+    """Show each new reason for the wait. Returns whether the run has started; if not, waiting is of no use."""
     index, seconds, shown = 0, POLL_SECONDS, ""
     while True:
         try:
             state, index = job._state(index, seconds)
-            if state["HasStarted"] or state["Reason"]:
+            if state["HasStarted"] or state["Reason"] or state.get("Deadlock"):
                 return state["HasStarted"]
             reason = _reason(state)
             if not line.is_due(reason):

@@ -6,11 +6,11 @@ from collections.abc import Sequence
 from operator import attrgetter
 from typing import Final, NamedTuple
 
-from orch.core.broker.parent_holds import held_by_parents
 from orch.core.job_state import allocs
 from orch.core.job_state.holders import Holders, Holding
 from orch.core.job_state.releases import release_state
 from orch.core.job_state.tally import Tally, is_sleeping
+from orch.core.scheduling.explanation.parent_holds import held_by_parents
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.workloads.outcome import Outcome, cause_of_outcome, shown_outcome
 from orch.model.allocs.alloc import PENDING, RUNNING, UNKNOWN, Allocation

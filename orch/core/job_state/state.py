@@ -41,6 +41,7 @@ class JobState(Record):
     will be placed. `goals` has `running`, `healthy` and `complete`. `slots` counts the allocations that stand for the
     job's instances, by status. `release` is null unless the job is an endpoint. `holders` are the largest of the jobs
     that hold what a waiting job needs. `command` needs `read-fs`, and `published` are versions of named data.
+    `deadlock` is set only for a caller that is a run above the job, and says why the caller's wait would never end.
     """
 
     id: str
@@ -71,6 +72,7 @@ class JobState(Record):
     inputs: tuple[str, ...] = ()
     published: tuple[str, ...] = ()
     """The route adds these four, because the final record of a collected job has no run data."""
+    deadlock: str = ""
 
 
 def job_state(

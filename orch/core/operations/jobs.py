@@ -10,7 +10,6 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from orch.core.acl.members import member_name
-from orch.core.broker.parent_holds import held_by_parents
 from orch.core.operations.base import Decision, JobOperation, operation
 from orch.core.operations.context import CheckedJob, Context
 from orch.core.operations.parent_runs import CallingTask, calling_run, family_of
@@ -21,6 +20,7 @@ from orch.core.operations.sources import source_warning
 from orch.core.operations.type_errors import first_type_error
 from orch.core.operations.vault_warning import vault_warning
 from orch.core.operations.webhooks import check_webhooks
+from orch.core.scheduling.explanation.parent_holds import held_by_parents
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.workloads.holds import dependency_problem, unmet
 from orch.core.state.workloads.job_history import histories

@@ -36,6 +36,8 @@ AGENT_ATTRIBUTE: Final = "unique.orch.agent"
 """Node attribute with the name of the node's agent actor."""
 RAY_EXPIRY_ATTRIBUTE: Final = "unique.ray.certificate_expiry"
 """Node attribute with the Unix time at which a TLS certificate of the host's Ray expires."""
+NODE_GROUP_ATTRIBUTE: Final = "unique.ray.node_group"
+"""Node attribute with the host's group under `ray up` or KubeRay, whose autoscaler may add hosts."""
 PARKED_ATTRIBUTE: Final = "unique.orch.parked"
 """Node attribute of an idle host whose agent has exited, so that Ray's autoscaler can remove the host."""
 

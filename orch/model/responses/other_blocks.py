@@ -265,6 +265,7 @@ class JobState(TypedDict, total=False):
     Commit: str
     Inputs: list[str] | None
     Published: list[str] | None
+    Deadlock: str
 
 
 class OutputFile(TypedDict, total=False):

@@ -242,7 +242,7 @@ class JobHandle(CallResults[R]):
     def _watch(self, goal: str, timeout: float, begun: float, *, blocks: bool = True) -> Iterator[responses.JobState]:
         """The job's state at each change, or at once without `blocks`.
 
-        Raises: Timeout, with the job's state; OrchError if a later version has replaced this submission.
+        Raises: Timeout, with the job's state; OrchError if a later version has replaced this submission; Deadlock.
         """
         index, has_warned = 0, False
         while True:
@@ -256,6 +256,7 @@ class JobHandle(CallResults[R]):
             if (found := job_text.goal_of(state, goal))["IsReplaced"]:
                 evidence = job_text.evidence(self.client, state, "")
                 raise OrchError(f"job {self.id!r} will not be {goal} as submitted: {found['Why']}{evidence}")
+            job_text.check_deadlock(state)
             yield state
             if left <= 0:
                 raise Timeout(f"job {self.id!r} was not {goal} after {timeout:g} s: {job_text.state_text(self, state)}")
@@ -371,7 +372,7 @@ class JobHandle(CallResults[R]):
 
         if follow:
             with Interruptible(self, "logs(follow=True)"):
-                yield from follow_logs(lambda: self._sources(task), read)
+                yield from follow_logs(partial(self._sources, task, waits=True), read)
         else:
             for source in self._sources(task)[0]:
                 yield from read(source)
@@ -381,13 +382,16 @@ class JobHandle(CallResults[R]):
     def output(self, task: str = "", *, stderr: bool = False) -> Iterator[bytes]:
         """As `logs(follow=True)`, but the raw bytes as they arrive."""
         kind = "stderr" if stderr else "stdout"
-        return follow_logs(lambda: self._sources(task), lambda one: read_chunks(self.client, one, kind, follow=True))
+        sources = partial(self._sources, task, waits=True)
+        return follow_logs(sources, lambda one: read_chunks(self.client, one, kind, follow=True))
 
-    def _sources(self, task: str) -> tuple[dict[Source, str], bool]:
+    def _sources(self, task: str, *, waits: bool = False) -> tuple[dict[Source, str], bool]:
         """The started tasks, oldest first, each with its previous attempt's allocation, and whether more may start."""
         if (where := self._locate()) is not None and not where.region:
             return {}, not where.failure
         found, _ = self._state()
+        if waits:
+            job_text.check_deadlock(found)
         job = self._get()
         names = {one["Name"] for group in job["TaskGroups"] for one in (group, *group["Tasks"])}
         allocs = self._allocations()  # read after the state, so that none of a finished job is missed

@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import Any, Final, Protocol
 
 from orch.model import responses
-from orch.model.errors import NotFound, OrchError
+from orch.model.errors import Conflict, NotFound, OrchError
 from orch.sdk.client import api
 from orch.sdk.client.sync_client import Client
 from orch.sdk.jobs.logs import log_tail
@@ -27,6 +27,16 @@ class Described(Identified, Protocol):
 
     def status(self) -> str: ...
     def _allocations(self) -> Sequence[Mapping[str, Any]]: ...
+
+
+class Deadlock(Conflict):
+    """A run waits for a child that cannot start until the run has ended."""
+
+
+def check_deadlock(state: responses.JobState) -> None:
+    """For each state that a wait reads. Raises: Deadlock."""
+    if reason := state.get("Deadlock"):
+        raise Deadlock(f"the wait for job {state['ID']!r} would never end, because {reason}")
 
 
 def command_for(job: Identified, *words: str) -> str:

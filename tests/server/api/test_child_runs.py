@@ -198,6 +198,8 @@ async def test_a_parent_is_told_that_it_holds_the_quota_or_the_node(family):
     assert f"the parent holds 32 MiB of memory of its node's {total} MiB" in await warning("large", total - 31)
     await until(lambda: api.state.blocked_evals_by_job("default", "large"))
     assert 'while its parent "parent" runs' in (await api.ok("GET", "/v1/state/job/large"))["Cause"]
+    assert not (await api.ok("GET", "/v1/state/job/large"))["Deadlock"]
+    assert "the parent holds 32 MiB" in (await api.ok("GET", "/v1/state/job/large", token=parent))["Deadlock"]
     assert "parent" not in await warning("too-large", total + 1)
     assert "parent" not in await warning("fitting", total - 32)
     limit = {"Region": "global", "RegionLimit": {"MemoryMB": 100}}
@@ -205,6 +207,16 @@ async def test_a_parent_is_told_that_it_holds_the_quota_or_the_node(family):
     await api.ok("PUT", "/v1/namespace/default", {"Name": "default", "Quota": "small"})
     assert 'holds 32 MiB of memory of the 100 MiB of memory of quota "small"' in await warning("above", 69)
     assert "parent" not in await warning("within", 68)
+
+
+async def test_a_run_is_told_what_the_runs_above_it_hold(family):
+    api = family.api
+    middle = await family.start("middle", await family.start("top", family.member["SecretID"]))
+    await api.ok("PUT", "/v1/quota", {"Name": "two", "Limits": [{"Region": "global", "RegionLimit": {"MemoryMB": 64}}]})
+    await api.ok("PUT", "/v1/namespace/default", {"Name": "default", "Quota": "two"})
+    await api.ok("PUT", "/v1/jobs", family.document("leaf"), middle)
+    await until(lambda: api.state.blocked_evals_by_job("default", "leaf"))
+    assert 'parent "top", "middle" runs' in (await api.ok("GET", "/v1/state/job/leaf", token=middle))["Deadlock"]
 
 
 async def test_the_ingress_accepts_a_runs_token_while_the_run_and_its_owner_last(family):

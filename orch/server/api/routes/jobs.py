@@ -24,7 +24,6 @@ from orch.model import responses
 from orch.model.errors import BadRequest
 from orch.model.jobs.history import JobSummary
 from orch.model.jobs.job import DEAD, Job
-from orch.model.jobs.state import State
 from orch.model.record import Record
 from orch.model.regions.multiregion import OVERFLOWS
 from orch.model.runs.kinds import has_items
@@ -42,6 +41,7 @@ from orch.server.api.http.query import Query, Rejected
 from orch.server.api.http.routes import PAGED, Found, read
 from orch.server.api.routes.multiregion import with_overflows
 from orch.server.api.runs.causes import call_log_fields
+from orch.server.api.runs.family import deadlock_fields
 from orch.server.api.runs.item_counts import item_fields
 from orch.server.api.runs.labels import may_see_exceptions
 from orch.server.api.runs.lineage import lineage_fields
@@ -169,18 +169,19 @@ def state_of_job(state: Snapshot, query: Query) -> Found:
     """
     index = query.number("submitted")
     submission = Submission(index, query.text("work")) if index else None
-    records: list[tuple[Job, State]] = []
+    records: list[tuple[Job, JobState]] = []
 
     def body(job: Job) -> Steps[Any]:
         now = time.time_ns()
         tally = yield from cached_tally(state, job, now)
         record = job_state(state, job, now, submission, tally, with_exception=may_see_exceptions(query, job))
-        records.append((job, record.state))
+        records.append((job, record))
         return full(record)
 
     async def more_fields(server: Server) -> dict[str, object]:
-        job, shown = records[-1]
-        return await call_log_fields(server, query, job, shown) | await lineage_fields(server, query, job)
+        job, record = records[-1]
+        fields = await call_log_fields(server, query, job, record.state) | await lineage_fields(server, query, job)
+        return fields | deadlock_fields(server, query, job, record)
 
     found = about_job(state, query, lambda job: (lambda: body(job), _last_change(job, state)))
     return replace(found, more_fields=more_fields)
