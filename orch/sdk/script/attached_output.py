@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import partial
 from threading import Event
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from orch.model.errors import NotFound, OrchError, SystemFailure
 from orch.model.run_data.names import LOST_OUTPUT_KEY
@@ -17,6 +16,9 @@ from orch.sdk.jobs.handle import JobHandle
 from orch.sdk.jobs.log_position import LogPosition
 from orch.sdk.jobs.logs import Source, follow_logs
 from orch.sdk.launch.retries import NO_DEADLINE, PAUSE_SECONDS, patiently
+
+if TYPE_CHECKING:
+    from orch.model.responses import AllocationListStub
 
 START_WAIT: Final = "200ms"
 
@@ -33,15 +35,23 @@ class AttachedOutput:
     on_pause: Callable[[OrchError], None]
     on_gap: Callable[[str], None]
 
-    def chunks(self, kind: str) -> Iterator[bytes]:
+    def chunks(self, kind: str, *, skips_rank_0: bool = False) -> Iterator[bytes]:
         """The `stdout` or `stderr` of all tasks, as in `JobHandle.output`."""
-        self._await_start()
-        read = partial(self._read, kind=kind)
+
+        def read(source: Source) -> Iterator[bytes]:
+            if not (skips_rank_0 and any(alloc["ID"] == source[0] for alloc in self.of_rank_0())):
+                yield from self.read(source, kind)
+
+        self.await_start()
         yield from follow_logs(lambda: self._retry(lambda: self.job._sources("")), read, self.over)
         with suppress(SystemFailure):  # the output has ended in order
             self._check_disks()
 
-    def _await_start(self) -> None:
+    def of_rank_0(self) -> list[AllocationListStub]:
+        """The first allocation of the run and its replacements, oldest first."""
+        return [alloc for alloc in reversed(self._retry(self.job._allocations)) if alloc["Name"].endswith("[0]")]
+
+    def await_start(self) -> None:
         """A blocking query learns of the first task at once. `follow_logs` only polls, but it handles every error."""
         request = api.get_job_allocations(self.job.id, namespace=self.job.namespace or None)
         index = 0
@@ -53,7 +63,8 @@ class AttachedOutput:
                     return
                 index = meta.index
 
-    def _read(self, source: Source, kind: str) -> Iterator[bytes]:
+    def read(self, source: Source, kind: str) -> Iterator[bytes]:
+        """One log, from its start to its end."""
         alloc_id, task = source
         position = LogPosition(self.on_gap)
         status = "running"
