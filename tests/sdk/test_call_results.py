@@ -18,7 +18,7 @@ from orch.common.run_data.remote import Remote
 from orch.model.errors import BadRequest, Forbidden, OrchError, Timeout, Unavailable
 from orch.model.runs.calls import Outcome, OutcomePage, PrintedOutput
 from orch.sdk.array import item_cancel
-from orch.sdk.function import call_output, call_results, sweeps
+from orch.sdk.function import call_output, call_results, following, sweeps
 from orch.sdk.function.results import OutcomeReader
 from orch.sdk.jobs import handle
 from orch.sdk.jobs.handle import JobHandle
@@ -328,7 +328,7 @@ def test_an_outcome_that_comes_again_counts_once(space, monkeypatch):
 
 
 def test_a_call_that_did_not_finish_has_the_evidence_of_its_worker(space, monkeypatch):
-    monkeypatch.setattr(sweeps, "evidence", lambda *_: "; the end of stderr")
+    monkeypatch.setattr(following, "evidence", lambda *_: "; the end of stderr")
     job = map_of(space, 1)
     space.stop(job)
     with pytest.raises(orch.RemoteError, match="it was stopped; the end of stderr"):

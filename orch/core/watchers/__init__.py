@@ -30,10 +30,9 @@ leader that is still to be applied would be decided a second time.
 - `retention.py`: the terminal records that schedulers still need
 - `calls.py`: which worker of a `map` makes which call; claims and outcomes are logged as run data
 - `kept_calls.py`: when the job of an executor or of `keep_warm`, a pool, takes calls, and how long its workers stay
-- `pool_size.py`: which workers start for a pool's waiting calls
 - `kept_replacement.py`: whether a kept worker that has ended is replaced, and which call fails with it
 - `item_replacement.py`: whether the items of a map or an array need a replacement for a worker that has ended
-- `worker_ramp.py`: how many workers the open calls of a map or an array are worth
+- `worker_ramp.py`: which workers start for the open calls of a map, an array or a pool
 - `decisions.py`: the lines of the decision log, derived from the rows that each committed command changed
 - `volume_claims.py`, `volumes.py`: granting and releasing CSI volume claims
 """

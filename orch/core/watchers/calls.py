@@ -70,7 +70,7 @@ class CallQueue:
 
     def __init__(self, total: int, *, is_pool: bool = False) -> None:
         self.total = total
-        self._is_pool = is_pool
+        self.is_pool = is_pool
         self.round = 0
         self.succeeded = 0
         self.failed = 0
@@ -171,7 +171,7 @@ class CallQueue:
         """How many new claims a worker gets. Batches shrink towards the end, so that all workers finish together."""
         half_share = self.open_calls // (2 * max(workers, 1)) + 1
         # The speed of a pool's earlier calls says nothing about a burst of new calls, which may be of any function.
-        limit = half_share if self._is_pool else max(half_share, want // MAX_SHRINK)
+        limit = half_share if self.is_pool else max(half_share, want // MAX_SHRINK)
         return max(min(want, limit, MAX_BATCH), 0)
 
     def _available(self, standing_of: StandingOf) -> Iterator[int]:

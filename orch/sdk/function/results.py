@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 import io
 import logging
+import math
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -37,6 +38,11 @@ def raised_by(outcome: Outcome) -> BaseException | None:
     return error if isinstance(error, BaseException) else None
 
 
+def _wait(seconds: float) -> dict[str, str]:
+    """Rounded up, so that no further request is needed for the rest of the time."""
+    return {"wait": f"{math.ceil(seconds * 1000)}ms"} if seconds > 0 else {}
+
+
 @dataclass
 class OutcomeReader:
     """Follows the outcomes of one run. Its methods raise SystemFailure, and can then be called again."""
@@ -65,18 +71,29 @@ class OutcomeReader:
 
     def read(self, seconds: float) -> tuple[Outcome, ...]:
         """The next outcomes, waiting for some; an outcome may come again."""
-        wait = {"wait": f"{int(seconds * 1000)}ms"} if seconds >= 0.001 else {}
-        page = msgspec.convert(self._get("/v1/calls", cursor=self.page.cursor, **wait), OutcomePage)
+        page = self.take(self._get("/v1/calls", **self.next_page(seconds)))
+        return page.outcomes if page.is_logged else self.own_blobs()
+
+    def next_page(self, seconds: float) -> dict[str, str]:
+        """The parameters of a request for the next outcomes, whose page goes to `take`."""
+        return {"cursor": self.page.cursor, **_wait(seconds)}
+
+    def take(self, data: object) -> OutcomePage:
+        """Continue after this page."""
+        page = msgspec.convert(data, OutcomePage)
         if page.trouble and page.trouble != self.page.trouble:
             log.warning("job %r cannot store its results: %s", self.job_id, page.trouble)
-        outcomes = page.outcomes if page.is_logged else self.own_blobs()
         self.page = page
-        return outcomes
+        return page
+
+    def read_page(self, seconds: float) -> OutcomePage:
+        """As `read`, with the counts."""
+        outcomes = self.read(seconds)
+        return msgspec.structs.replace(self.page, outcomes=outcomes)
 
     def read_call(self, call: int, seconds: float) -> OutcomePage:
         """The state of one call of a kept worker, waiting for the call's outcome."""
-        wait = {"wait": f"{int(seconds * 1000)}ms"} if seconds >= 0.001 else {}
-        return msgspec.convert(self._get("/v1/calls", call=call, **wait), OutcomePage)
+        return msgspec.convert(self._get("/v1/calls", call=call, **_wait(seconds)), OutcomePage)
 
     def finished(self) -> Iterator[Item]:
         """The items of an array that have finished, in that order. This method retries through an outage."""

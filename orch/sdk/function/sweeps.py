@@ -11,33 +11,24 @@ from typing import Any, Final, NamedTuple, Protocol
 from orch.model import responses
 from orch.model.errors import BadRequest, SystemFailure, Timeout
 from orch.model.jobs.state import State
-from orch.model.runs.calls import Outcome
+from orch.model.runs.calls import Outcome, OutcomePage
 from orch.model.runs.run_json import calls_of, in_next_round, run_of
 from orch.sdk.array.item_results import Item
-from orch.sdk.client.sync_client import Client
+from orch.sdk.function.following import Followed, JobEnd, follow
 from orch.sdk.function.results import OutcomeReader, RemoteError
-from orch.sdk.jobs.job_text import evidence, goal_of
 from orch.sdk.launch.retries import patiently
 from orch.sdk.launch.settings.array_items import check_max_parallel
 from orch.sdk.progress_bar import ProgressBar
 
-POLL_SECONDS: Final = 1.0
-"""How long to wait for outcomes before the job is read again."""
 BAR_SECONDS: Final = 0.1
 
 
-class Watched(Protocol):
+class Watched(Followed, Protocol):
     """What a sweep needs of its `JobHandle`."""
-
-    client: Client
-    id: str
 
     def _get(self) -> responses.Job: ...
     def _arrive(self, goal: str, timeout: float) -> float: ...
     def _state(self) -> tuple[responses.JobState, int]: ...
-    def _watch(
-        self, goal: str, timeout: float, begun: float, *, blocks: bool = True
-    ) -> Iterator[responses.JobState]: ...
 
 
 class CallCounts(NamedTuple):
@@ -57,13 +48,6 @@ def gang_outcome(outcomes: Sequence[Outcome], state: responses.JobState) -> Outc
     if last and not has_failed and not last[-1].is_error:  # also after a round that failed
         return last[-1]
     return next((one for one in last if one.is_error), last[-1] if last and not has_failed else None)
-
-
-def end_of(state: responses.JobState) -> str:
-    """Why no more calls of the job will finish; empty while some may."""
-    if not state["IsFinished"]:
-        return ""
-    return goal_of(state, "complete")["Why"] or "all allocations have succeeded"
 
 
 class Sweep:
@@ -86,6 +70,7 @@ class Sweep:
         """The job's number for the call at position 0."""
         self._seen: set[int] = set()
         self._provisional: list[Outcome] = []
+        self._has_read = False
 
     def _patiently[T](self, request: Callable[[], T]) -> T:
         try:
@@ -93,35 +78,41 @@ class Sweep:
         except SystemFailure as error:
             raise Timeout(f"job {self._handle.id!r} could not be read within {self._timeout:g} s: {error}") from error
 
-    def _new(self, seconds: float) -> Iterator[Outcome]:
-        """The outcomes that arrive within the time."""
-        until, wait = time.monotonic() + seconds, seconds if self._reader.page.is_logged else 0.0
-        while len(self._seen) < self.total:
-            for outcome in self._patiently(functools.partial(self._reader.read, wait)):
-                if outcome.attempt:
-                    self._provisional.append(outcome)
-                elif outcome.call not in self._seen and outcome.call < self.total:
-                    self._seen.add(outcome.call)
-                    yield outcome
-            if (wait := until - time.monotonic()) <= 0 and not self._reader.page.has_more:
-                return
+    def page(self, seconds: float = 0) -> OutcomePage:
+        """The next outcomes. The first page comes at once, because nothing ends the wait of a run without a log."""
+        wait = seconds if self._has_read else 0
+        self._has_read = True
+        return self._patiently(functools.partial(self._reader.read_page, wait))
+
+    def _follow(self) -> Iterator[OutcomePage | JobEnd]:
+        return follow(self._handle, self.page, self._timeout, self._begun)
+
+    def _new(self, page: OutcomePage) -> Iterator[Outcome]:
+        for outcome in page.outcomes:
+            if outcome.attempt:
+                self._provisional.append(outcome)
+            elif outcome.call not in self._seen and outcome.call < self._first + self.total:
+                self._seen.add(outcome.call)
+                yield outcome
 
     def _outcomes(self) -> Iterator[Outcome | RemoteError]:
         """Each call's outcome as it arrives; at the end of the job, an error for each call without one."""
-        for state in self._handle._watch("complete", self._timeout, self._begun, blocks=False):
-            reason = end_of(state)
-            yield from self._new(0 if reason else min(self._begun + self._timeout - time.monotonic(), POLL_SECONDS))
+        for news in self._follow():
+            if isinstance(news, JobEnd):
+                yield from self._at_end(news)
+                return
+            yield from self._new(news)
             if len(self._seen) == self.total:
                 return
-            if reason and (outcome := gang_outcome(self._provisional, state)) is not None:
-                yield outcome
-                return
-            if reason:
-                reason += evidence(self._handle.client, state, reason)
-                for call in range(self._first, self._first + self.total):
-                    if call not in self._seen:
-                        yield RemoteError(f"call {call} of job {self._handle.id!r} did not finish: {reason}", "", call)
-                return
+
+    def _at_end(self, end: JobEnd) -> Iterator[Outcome | RemoteError]:
+        if (outcome := gang_outcome(self._provisional, end.state)) is not None:
+            yield outcome
+            return
+        explain = end.explanation()
+        for call in range(self._first, self._first + self.total):
+            if call not in self._seen:
+                yield RemoteError(explain(call), "", call)
 
     def completed(self, *, return_errors: bool) -> Iterator[tuple[int, Any]]:
         """Each call's position and value, as the calls finish."""
@@ -172,7 +163,9 @@ class Sweep:
         succeeded, failed, running = page.succeeded, page.failed, page.claimed
         if not page.is_logged or self._is_gang:
             state = self._patiently(self._handle._state)[0]
-            outcomes = list(self._new(0))
+            outcomes = list(self._new(self.page()))
+            while self._reader.page.has_more:
+                outcomes += self._new(self.page())
             if state["IsFinished"] and (outcome := gang_outcome(self._provisional, state)) is not None:
                 outcomes.append(outcome)
             failed = sum(one.is_error for one in outcomes)

@@ -3,6 +3,9 @@
 One thread sends whatever has been submitted since its last request, and each job has a thread that reads outcomes. The
 threads end when they have nothing to do, so an executor that nothing refers to is collected, and its job ends.
 
+A caller that has no other unfinished call probably waits for this one. Then the sender's request also waits a moment
+for the outcome, so a quick call takes one request and no reader.
+
 After a change of code, an earlier job may still have calls. The newest job then gets only so many calls that all jobs
 together run at most `max_workers`.
 """
@@ -24,13 +27,12 @@ from dataclasses import dataclass, field
 from typing import Any, Final, final
 
 from orch.model.errors import Forbidden, NotFound, OrchError, SystemFailure, Unavailable
-from orch.model.runs.calls import MAX_BATCH, Outcome
+from orch.model.runs.calls import MAX_BATCH, Outcome, OutcomePage
 from orch.model.spec.python.run_settings import FunctionSettings
+from orch.sdk.function.following import JobEnd, follow
 from orch.sdk.function.results import OutcomeReader, RemoteError
-from orch.sdk.function.sweeps import end_of
 from orch.sdk.jobs.handle import JobHandle
 from orch.sdk.jobs.interrupts import continues
-from orch.sdk.jobs.job_text import evidence
 from orch.sdk.kept_worker import submissions
 from orch.sdk.kept_worker.call_ends import WorkerLost, failure_of, show_output
 from orch.sdk.kept_worker.executor_code import ExecutorCode, PickledCall, WorkerCode
@@ -43,6 +45,8 @@ log: Final = logging.getLogger("orch.sdk")
 
 LINGER_SECONDS: Final = 0.5
 """How long a thread waits for more work. It is also the most by which `Future.running` lags."""
+QUICK_SECONDS: Final = 0.02
+"""How long a submission may wait for outcomes, and so delay the next submission."""
 THREAD_NAME: Final = "orch-executor"
 _CANCELLED: Final = heads.inline(f"{heads.CANCELLED}\n".encode())
 
@@ -112,6 +116,7 @@ class _Job:
     blobs: set[str] = field(default_factory=set)
     is_open: bool = True
     has_reader: bool = False
+    """Whether a thread uses `reader`."""
 
 
 @final
@@ -146,9 +151,7 @@ class Dispatcher:
             return future
         with self._changed:
             self._check_open()
-            if not self._has_sender:
-                start_thread(self._send_all)
-                self._has_sender = True
+            self._start_sender()
             self._unsent.append(future)
             self._unfinished += 1
             if len(self._unsent) == 1:
@@ -166,9 +169,8 @@ class Dispatcher:
             if cancels:  # as in Python's own executors, a call that finds an idle worker starts
                 self._changed.wait_for(self._has_offered_call, LINGER_SECONDS)
             futures = [*(future for job in self._jobs for future in job.futures.values()), *self._unsent]
-            if not self._has_sender and any(job.is_open for job in self._jobs):
-                start_thread(self._send_all)
-                self._has_sender = True
+            if any(job.is_open for job in self._jobs):
+                self._start_sender()
             self._changed.notify_all()
         if cancels:
             self.cancel(futures)
@@ -252,9 +254,32 @@ class Dispatcher:
 
     # --- sending ---------------------------------------------------------------------------------------------------
 
+    def _start_sender(self) -> None:
+        if not self._has_sender:
+            start_thread(self._send_all)
+            self._has_sender = True
+
     def _send_all(self) -> None:
         while self._await_work():
-            self._send_next()
+            job = self._send_next()
+            if job is not None and not self._end_quick_calls(job):
+                return
+
+    def _end_quick_calls(self, job: _Job) -> bool:
+        """End the futures of the page that came with a submission. Returns whether this thread is still the sender.
+
+        A callback may wait for a further call to be sent, so another thread can become the sender meanwhile.
+        """
+        with self._changed:
+            self._has_sender = False
+            if self._next_call() is not None:
+                self._start_sender()
+        self._end_calls(job, job.reader.page)
+        with self._changed:
+            self._leave_reading(job)
+            is_sender = not self._has_sender
+            self._has_sender = True
+        return is_sender
 
     def _await_work(self) -> bool:
         """False if the thread is to end."""
@@ -264,21 +289,28 @@ class Dispatcher:
             self._has_sender = self._next_call() is not None or has_job_to_close
             return self._has_sender
 
-    def _send_next(self) -> None:
-        """Close the job, send a batch, or start a job, as the next call needs."""
+    def _send_next(self) -> _Job | None:
+        """Close the job, send a batch, or start a job, as the next call needs. Returns a job that has sent a page."""
         with self._changed:
             call = self._next_call()
             job = next((job for job in self._jobs if job.is_open), None)
             is_outdated = job is not None and (job.code is not call.code if call else self.is_closed)
             batch = self._take_batch(job) if job is not None and not is_outdated else []
             has_room = self._room() > 0
+            reads = job is not None and bool(batch) and self._claim_reading(job, len(batch))
         if job is not None and is_outdated:
             job.is_open = False
             job.lease.end()
         elif job is not None and batch:
-            self._send(job, batch)
+            if (page := self._send(job, batch, reads=reads)) is not None:
+                job.reader.take(page)
+                return job
+            if reads:
+                with self._changed:
+                    self._leave_reading(job)
         elif call is not None and job is None and has_room:
             self._start_job(call.code)
+        return None
 
     def _next_call(self) -> PickledCall | None:
         while self._unsent and self._unsent[0]._call is None:
@@ -310,11 +342,24 @@ class Dispatcher:
         for position, future in enumerate(batch, job.stored):
             future._job, future._position = job.lease.job, position
             job.futures[position] = future
-        if batch and not job.has_reader:
-            start_thread(self._read_all, job)
-            job.has_reader = True
         self._changed.notify_all()
         return batch
+
+    def _claim_reading(self, job: _Job, calls: int) -> bool:
+        """Give the job a reader for so many new calls. Returns whether the sender is that reader."""
+        if job.has_reader:
+            return False
+        job.has_reader = True
+        if job.stored and calls == self._unfinished:  # a job's first call waits for a worker
+            return True
+        start_thread(self._read_all, job)
+        return False
+
+    def _leave_reading(self, job: _Job) -> None:
+        """The sender leaves the unfinished calls to a thread of their own."""
+        job.has_reader = bool(job.futures)
+        if job.has_reader:
+            start_thread(self._read_all, job)
 
     def _start_job(self, code: WorkerCode) -> None:
         try:
@@ -331,15 +376,17 @@ class Dispatcher:
                 _Job(code, Lease(handle), OutcomeReader(handle.client, handle.namespace, handle.id, math.inf))
             )
 
-    def _send(self, job: _Job, batch: Sequence[CallFuture[Any]]) -> None:
+    def _send(self, job: _Job, batch: Sequence[CallFuture[Any]], *, reads: bool) -> object:
+        """Returns the page that has come with the response, if any."""
         calls = [future._call for future in batch if future._call]
         try:
-            accepted = len(self._add_calls(job, calls))
+            added = self._add_calls(job, calls, job.reader.next_page(QUICK_SECONDS) if reads else None)
         except Exception as error:  # such as arguments beyond the namespace's limit
             self._fail(functools.partial(_take, job, [future._position for future in batch]), error)
             for future in batch:
                 future._job = None
-            return
+            return None
+        accepted = len(added.positions)
         with self._changed:
             job.stored += accepted
             for future in batch[:accepted]:
@@ -352,72 +399,80 @@ class Dispatcher:
             else:
                 job.is_open = False
             self._changed.notify_all()
+        return added.page
 
-    def _add_calls(self, job: _Job, calls: Sequence[PickledCall]) -> range:
+    def _add_calls(self, job: _Job, calls: Sequence[PickledCall], read: Mapping[str, str] | None) -> submissions.Added:
         """Continues through an outage. Raises: OrchError."""
         try:
             for addition in itertools.chain.from_iterable(call.additions for call in calls):
                 if addition.blob not in job.blobs:
                     submissions.put_blob(job.lease.job, addition.blob, addition.data, NO_DEADLINE)
                     job.blobs.add(addition.blob)
-            positions = submissions.add_calls(job.lease.job, [call.arguments for call in calls], NO_DEADLINE)
+            added = submissions.add_calls(job.lease.job, [call.arguments for call in calls], NO_DEADLINE, read)
         except NotFound, Forbidden:  # the job is gone, or another token has scaled it and so taken it over
             if not job.stored:
                 raise
-            return range(0)
-        if positions and positions.start != job.stored:
+            return submissions.Added()
+        if added.positions and added.positions.start != job.stored:
             job.is_open = False
             raise OrchError(f"another program has added calls to job {job.lease.job.id!r}: submit the calls again")
-        return positions
+        return added
 
     # --- reading ---------------------------------------------------------------------------------------------------
 
     def _read_all(self, job: _Job) -> None:
-        states = job.lease.job._watch("complete", math.inf, time.monotonic(), blocks=False)
         while True:
-            stored = job.stored
             try:
-                if not self._read(job, LINGER_SECONDS) and job.futures:
-                    state = next(states)
-                    if reason := end_of(state):
-                        self._end_job(job, stored, reason + evidence(job.lease.job.client, state, reason))
+                self._follow(job)
             except Exception as error:  # such as a purge of the job, or a token that has expired
                 job.is_open = False
-                self._fail(functools.partial(_take_stored, job, job.stored), error)
-                states = job.lease.job._watch("complete", math.inf, time.monotonic(), blocks=False)
+                self._fail(functools.partial(_take_stored, job), error)
             with self._changed:
-                if not job.futures and job.stored == stored and (self.is_closed or not job.reader.page.outcomes):
+                if not job.futures:
                     job.has_reader = False
                     return
 
-    def _read(self, job: _Job, seconds: float) -> bool:
-        """End the futures of the next outcomes. Returns whether there were outcomes."""
-        read = functools.partial(job.reader.read, seconds)
-        try:
-            page = patiently(read)
-        except SystemFailure as error:
-            log.warning("the executor waits for the cluster, to read job %r: %s", job.lease.job.id, error)
-            page = patiently(read, NO_DEADLINE)
-        outcomes = {outcome.call: outcome for outcome in page}
+    def _follow(self, job: _Job) -> None:
+        """End futures until none is left, or until the job has ended."""
+        read = functools.partial(_read_page, job)
+        for news in follow(
+            job.lease.job, read, math.inf, time.monotonic(), reads_first=True, poll_seconds=LINGER_SECONDS
+        ):
+            if isinstance(news, JobEnd):
+                self._end_job(job, news)
+                return
+            self._end_calls(job, news)
+            if not job.futures:
+                return
+
+    def _end_calls(self, job: _Job, page: OutcomePage) -> None:
+        outcomes = {outcome.call: outcome for outcome in page.outcomes}
+        with self._changed:
+            for position in page.running:
+                if position in job.futures and position not in outcomes:
+                    job.futures[position]._mark_running()
         with self._ending_futures(functools.partial(_take, job, outcomes)) as futures:
             futures.reverse()
             while futures:  # a value that the program has dropped must not stay until the batch has ended
                 _end_with(futures.pop(), outcomes, job)
-        with self._changed:
-            for position in job.reader.page.running:
-                if position in job.futures:
-                    job.futures[position]._mark_running()
-        return bool(outcomes)
 
-    def _end_job(self, job: _Job, stored: int, reason: str) -> None:
-        """Fail the calls that the job had accepted before its end, and that have no outcome."""
+    def _end_job(self, job: _Job, end: JobEnd) -> None:
+        """Fail the calls that the job has accepted, and that have no outcome."""
         job.is_open = False
-        while self._read(job, 0):
-            pass
-        with self._ending_futures(functools.partial(_take_stored, job, stored)) as futures:
+        explain = end.explanation()
+        with self._ending_futures(functools.partial(_take_stored, job)) as futures:
             for future in futures:
-                message = f"call {future._position} of job {job.lease.job.id!r} did not finish: {reason}"
-                future._end(None, WorkerLost(message, "", future._position))
+                future._end(None, WorkerLost(explain(future._position), "", future._position))
+
+
+def _read_page(job: _Job, seconds: float) -> OutcomePage:
+    """Continues through an outage."""
+    read = functools.partial(job.reader.read_page, seconds)
+    try:
+        return patiently(read)
+    except SystemFailure as error:
+        log.warning("the executor waits for the cluster, to read job %r: %s", job.lease.job.id, error)
+        return patiently(read, NO_DEADLINE)
 
 
 def start_thread(work: Callable[..., None], *arguments: object) -> None:
@@ -428,8 +483,8 @@ def _take(job: _Job, positions: Iterable[int]) -> list[CallFuture[Any]]:
     return [job.futures.pop(position) for position in positions if position in job.futures]
 
 
-def _take_stored(job: _Job, stored: int) -> list[CallFuture[Any]]:
-    return _take(job, [position for position in job.futures if position < stored])
+def _take_stored(job: _Job) -> list[CallFuture[Any]]:
+    return _take(job, [position for position in job.futures if position < job.stored])
 
 
 def _end_with(future: CallFuture[Any], outcomes: Mapping[int, Outcome], job: _Job) -> None:

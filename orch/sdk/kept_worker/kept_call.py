@@ -16,8 +16,9 @@ from orch.model.errors import BadRequest, NotFound, OrchError
 from orch.model.runs.calls import Outcome, OutcomePage, PrintedOutput
 from orch.sdk.function import call_output
 from orch.sdk.function.call_results import R
-from orch.sdk.function.results import OutcomeReader, RemoteError
-from orch.sdk.function.sweeps import POLL_SECONDS, CallCounts, Sweep, end_of
+from orch.sdk.function.following import JobEnd, follow
+from orch.sdk.function.results import OutcomeReader
+from orch.sdk.function.sweeps import CallCounts, Sweep
 from orch.sdk.jobs.handle import JobHandle
 from orch.sdk.jobs.interrupts import Interruptible
 from orch.sdk.jobs.job_text import command_for
@@ -68,24 +69,20 @@ class CallSweep(Sweep):
         """The call's state, once it has an outcome or the time has passed."""
         return self._patiently(functools.partial(self._reader.read_call, self._first, seconds))
 
-    def _new(self, seconds: float) -> Iterator[Outcome]:
-        page = self.page(seconds)
-        self._on_page(page)
-        self._seen.update(outcome.call for outcome in page.outcomes)
-        return iter(page.outcomes)
+    def _follow(self) -> Iterator[OutcomePage | JobEnd]:
+        return follow(self._handle, self.page, self._timeout, self._begun, reads_first=True)
 
-    def _outcomes(self) -> Iterator[Outcome | RemoteError]:
-        yield from self._new(min(self._timeout, POLL_SECONDS))
-        if not self._seen:  # only a longer wait reads the job, to learn whether the call can still finish
-            yield from super()._outcomes()
+    def _new(self, page: OutcomePage) -> Iterator[Outcome]:
+        self._on_page(page)
+        return super()._new(page)
 
     def pages(self) -> Iterator[OutcomePage]:
         """Each state of the call, until the call has an outcome or the job has ended."""
-        for state in self._handle._watch("complete", self._timeout, self._begun, blocks=False):
-            has_ended = bool(end_of(state))
-            page = self.page(0 if has_ended else POLL_SECONDS)
-            yield page
-            if page.outcomes or has_ended:
+        for news in self._follow():
+            if isinstance(news, JobEnd):
+                return
+            yield news
+            if news.outcomes:
                 return
 
     def counts(self) -> CallCounts:

@@ -115,5 +115,5 @@ def why_outdated(had: str, watched: WorkerBindings, fingerprint: str, bindings: 
 
 
 def _submit(job: JobHandle, arguments: bytes) -> KeptCall | None:
-    positions = add_calls(job, [arguments])
+    positions = add_calls(job, [arguments]).positions
     return KeptCall(job.client, job.id, job.namespace, job.eval_id, position=positions[0]) if positions else None

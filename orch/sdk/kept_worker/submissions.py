@@ -6,9 +6,9 @@ import base64
 import functools
 import itertools
 import secrets
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from typing import Final
+from typing import Final, NamedTuple
 
 from orch.model.errors import NotFound, OrchError, UserError
 from orch.model.run_data.names import PART_BYTES, argument_part
@@ -26,31 +26,43 @@ HEAD_BYTES: Final = 80
 """What a head and its place in the request add to a call's arguments."""
 
 
+class Added(NamedTuple):
+    """The response to a submission."""
+
+    positions: range = range(0)
+    """Empty if the job takes no more calls."""
+    page: object = None
+    """The response to the submission's read, if there is one."""
+
+
 def batch_length(sizes: Iterable[int]) -> int:
     """How many of the calls with these arguments fit into one submission. A large call has a submission to itself."""
     totals = itertools.accumulate(size + HEAD_BYTES for size in sizes)
     return max(sum(1 for _ in itertools.takewhile(lambda total: total <= INLINE_ARGUMENT_BYTES, totals)), 1)
 
 
-def add_calls(job: JobHandle, calls: Sequence[bytes], deadline: float | None = None) -> range:
-    """The positions of the first of these calls; none if the job takes no more calls. Raises: OrchError.
+def add_calls(
+    job: JobHandle, calls: Sequence[bytes], deadline: float | None = None, read: Mapping[str, str] | None = None
+) -> Added:
+    """Store the first of these calls. Raises: OrchError.
 
-    `calls` are pickled arguments, within `batch_length`. `deadline` is that of `patiently`.
+    `calls` are pickled arguments, within `batch_length`. `deadline` is that of `patiently`. With the parameters of a
+    `read`, the same request also waits for outcomes.
     """
     key = secrets.token_hex(16)
     if len(calls[0]) <= INLINE_ARGUMENT_BYTES:
-        return _send(job, key, [heads.inline(arguments) for arguments in calls], deadline)
+        return _send(job, key, [heads.inline(arguments) for arguments in calls], deadline, read)
     try:
         head = _store(job, key, calls[0], deadline)
     except NotFound:  # the job was garbage-collected
-        return range(0)
+        return Added()
     except UserError, KeyboardInterrupt:
         _discard(job, key)
         raise
-    positions = _send(job, key, [head], deadline)
-    if not positions:
+    added = _send(job, key, [head], deadline, read)
+    if not added.positions:
         _discard(job, key)
-    return positions
+    return added
 
 
 def withdraw_calls(job: JobHandle, positions: Iterable[int]) -> Iterator[int]:
@@ -73,14 +85,17 @@ def _discard(job: JobHandle, key: str) -> None:
         api.delete_blobs(job=job.id, namespace=job.namespace, call_key=key).send(job.client)
 
 
-def _send(job: JobHandle, key: str, calls: Sequence[bytes], deadline: float | None) -> range:
+def _send(
+    job: JobHandle, key: str, calls: Sequence[bytes], deadline: float | None, read: Mapping[str, str] | None
+) -> Added:
     first, *more = (base64.b64encode(head).decode() for head in calls)
     submission = {"Key": key, "Arguments": first, "MoreArguments": more}
-    request = functools.partial(job.client.put, "/v1/calls/submit", submission, job=job.id, namespace=job.namespace)
-    response = patiently(request, deadline).data
+    params = {"job": job.id, "namespace": job.namespace, **(read or {})}
+    response = patiently(functools.partial(job.client.put, "/v1/calls/submit", submission, **params), deadline).data
     if response["Call"] is None:
-        return range(0)
-    return range(response["Call"], response["Call"] + response.get("Count", 1))  # release 0.6.0 takes one call
+        return Added()
+    count = response.get("Count", 1)  # release 0.6.0 takes one call
+    return Added(range(response["Call"], response["Call"] + count), response.get("Page"))
 
 
 def _store(job: JobHandle, key: str, arguments: bytes, deadline: float | None) -> bytes:

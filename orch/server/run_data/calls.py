@@ -17,10 +17,11 @@ import time
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Final, final
+from typing import Any, Final, final
 
 from msgspec.structs import replace
 
+from orch.common.protocols import to_server
 from orch.common.protocols.messages import CallRequest
 from orch.common.rpc.transport import NoActor
 from orch.core.broker.giving_way import should_give_way
@@ -180,13 +181,18 @@ class CallLogs:
         await replica.read_barrier()
         if not (leader := replica.leader):
             raise NoLeader
-        call = asyncio.ensure_future(self._rpc.call_server(leader, method, request, timeout=CALL_SECONDS))
+        call: asyncio.Future[Any]
+        if leader == self._rpc.id and method.name == to_server.CALLS.name:
+            call = asyncio.ensure_future(self._serve_after_barrier(request))
+        else:
+            call = asyncio.ensure_future(self._rpc.call_server(leader, method, request, timeout=CALL_SECONDS))
         loss = asyncio.ensure_future(replica.loss_of(leader))
         try:
             await asyncio.wait((call, loss), return_when=asyncio.FIRST_COMPLETED)
             if not call.done():
                 raise NoLeader
-            return call.result()
+            response: R = call.result()
+            return response
         except NoActor as error:
             raise NoLeader from error
         finally:
@@ -195,10 +201,14 @@ class CallLogs:
 
     async def serve(self, request: CallRequest) -> Grant | OutcomePage:
         """On the leader."""
+        await self._replica.read_barrier()
+        return await self._serve_after_barrier(request)
+
+    async def _serve_after_barrier(self, request: CallRequest) -> Grant | OutcomePage:
         is_write = request.exchange or request.submission or request.closes or request.cancels or request.withdraws
         if not is_write and (page := await self._collected(request)) is not None:
             return page
-        log, job = await self._open(request.job)
+        log, job = await self._open_after_barrier(request.job)
         if request.submission is not None:
             return self._if_leading(log, await self._submit(log, job, request.submission))
         if request.closes:
@@ -211,16 +221,15 @@ class CallLogs:
         if exchange is None:
             return self._if_leading(log, await self._page(log, request))
         grant = await self._exchange(log, job, exchange)
-        if log.kept is not None:
-            await self._size_pool(log, log.kept, job, exchange.worker)
-        if log.kept is not None and exchange.wait > 0 and exchange.want and grant.should_wait and not grant.calls:
-            await log.kept.wait(exchange.worker, min(exchange.wait, MAX_WAIT_SECONDS))
-            return await self.serve(replace(request, exchange=replace(exchange, outcomes=(), output=None, wait=0.0)))
         if log.queue.succeeded == log.queue.total and item_publishing.lacks_candidates(self._store, job):
             await self._publish(log, job)
-        if log.kept is None and has_items(job):
-            await self._count_workers(log, job, exchange.worker)
-        await self._replica.read_barrier()
+        await self._count_workers(log, job, exchange.worker)
+        if log.kept is not None and exchange.wait > 0 and exchange.want and grant.should_wait and not grant.calls:
+            await log.kept.wait(exchange.worker, min(exchange.wait, MAX_WAIT_SECONDS))
+            repeated = replace(exchange, outcomes=(), output=None, wait=0.0)
+            return await self._serve_after_barrier(replace(request, exchange=repeated))
+        if log.kept is None or not grant.calls:  # a pool's claims are in the log, so a deposed leader may tell them
+            await self._replica.read_barrier()
         return self._if_leading(log, grant)
 
     async def _cancel(self, log: _Log, job: Job, wanted: Sequence[CancelledItems]) -> Grant:
@@ -232,31 +241,28 @@ class CallLogs:
         await self._replica.read_barrier()
         return Grant(cancelled=entry.cancelled if entry else ())
 
-    async def _count_workers(self, log: _Log, job: Job, worker_id: str) -> None:
-        """Have the job's workers follow its calls, and record the end of its items."""
+    async def _count_workers(self, log: _Log, job: Job, worker_id: str = "") -> None:
+        """Have the job's workers follow its calls, and record the end of its calls on this worker."""
+        queue, kept = log.queue, log.kept
         worker = self._replica.store.snapshot().alloc(worker_id)
-        if worker is None or (worker.namespace, worker.job_id) != log.owner[:2]:
+        if worker is not None and (worker.namespace, worker.job_id) != log.owner[:2]:
+            worker = None
+        if kept is None and (worker is None or not has_items(job)):
             return
-        count = WorkerCount(self._replica, self._context, log.owner, log.queue, lambda: self._is_current(log))
-        if log.counting is None or log.counting.done():
-            log.counting = self._store.spawn(count.follow(worker))
-        if log.queue.succeeded == log.queue.total and not item_publishing.lacks_candidates(self._store, job):
-            await count.record_end(job, worker, lambda: self._check_outputs(log, job))
-        elif log.queue.failed and not log.queue.open_calls:
-            exit_code = log.exit_codes.get(log.queue.round, 0)
-            await count.record_end(job, worker, lambda: _describe_failed(log.queue, job), exit_code)
-
-    async def _size_pool(self, log: _Log, kept: IdleWorkers, job: Job, worker_id: str = "") -> None:
-        """Have the workers of a larger pool follow its calls, and record the end of a closed pool's calls."""
-        if _is_pool_of_one(job):
+        if kept is not None and _is_pool_of_one(job):
             return
-        count = WorkerCount(self._replica, self._context, log.owner, log.queue, lambda: self._is_current(log))
+        count = WorkerCount(self._replica, self._context, log.owner, queue, lambda: self._is_current(log))
         if log.counting is None or log.counting.done():
-            log.counting = self._store.spawn(count.follow_pool(kept.leaving))
-        worker = self._replica.store.snapshot().alloc(worker_id)
-        is_own = worker is not None and (worker.namespace, worker.job_id) == log.owner[:2]
-        if worker is not None and is_own and kept.calls.is_closed and not log.queue.open_calls:
+            log.counting = self._store.spawn(count.follow(worker, () if kept is None else kept.leaving))
+        if worker is None or queue.open_calls or (kept is not None and not kept.calls.is_closed):
+            return
+        if kept is not None:  # a failed call does not fail a pool
             await count.record_end(job, worker, lambda: asyncio.sleep(0, ""))
+        elif queue.failed:
+            exit_code = log.exit_codes.get(queue.round, 0)
+            await count.record_end(job, worker, lambda: _describe_failed(queue, job), exit_code)
+        elif not item_publishing.lacks_candidates(self._store, job):
+            await count.record_end(job, worker, lambda: self._check_outputs(log, job))
 
     def _search_for_room(self) -> None:
         """Have the idle kept workers yield for as long as jobs wait."""
@@ -417,7 +423,7 @@ class CallLogs:
                 if entry is None:
                     return Grant()
                 await self._append(log, replace(entry, previous=log.head))
-        await self._size_pool(log, kept, job)
+        await self._count_workers(log, job)
         return Grant(calls=tuple(kept.calls.by_key[submission.key].calls))
 
     async def _withdraw(self, log: _Log, job: Job, calls: Sequence[int]) -> Grant:
@@ -550,7 +556,11 @@ class CallLogs:
         return standing(self._replica.store.snapshot().alloc(worker))
 
     async def _open(self, key: JobKey) -> tuple[_Log, Job]:
-        owner = await self._store.owner(key)
+        await self._replica.read_barrier()
+        return await self._open_after_barrier(key)
+
+    async def _open_after_barrier(self, key: JobKey) -> tuple[_Log, Job]:
+        owner = await self._store.known_owner(key)
         if (job := self._replica.store.snapshot().job(*key)) is None:
             raise NotFound("job not found")
         if (total := call_count(job)) is None or total > MAX_ITEMS:

@@ -162,6 +162,11 @@ class RunDataStore:
     async def owner(self, job: JobKey) -> Owner:
         """The present bearer of a job's name. Raises: NotFound without the namespace."""
         await self.catch_up()
+        return await self.known_owner(job)
+
+    async def known_owner(self, job: JobKey) -> Owner:
+        """As `owner`, for a caller that has passed a read barrier."""
+        await self._migration.wait()
         stored.space_of(self._host.state(), job[0])
         return stored.owner_of(self._host.state(), job)
 

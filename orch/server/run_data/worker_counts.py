@@ -14,10 +14,9 @@ from orch.core.operations.replies import evaluation_of
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.workloads.workers import current_workers, have_all_items_ended, worker_limit
 from orch.core.watchers.calls import CallQueue, standing
-from orch.core.watchers.pool_size import resize
-from orch.core.watchers.worker_ramp import Load, WorkerRamp
+from orch.core.watchers.worker_ramp import Load, WorkerRamp, load_of, resize
 from orch.model.allocs.alloc import Allocation, DesiredTransition
-from orch.model.command import AllocUpdateDesiredTransition, EvalUpdate
+from orch.model.command import AllocUpdateDesiredTransition
 from orch.model.errors import OrchError
 from orch.model.jobs.job import DEAD, Job
 from orch.model.run_data.stored import Owner
@@ -52,84 +51,65 @@ class WorkerCount:
         self._queue = queue
         self._is_current = is_current
 
-    async def follow(self, worker: Allocation) -> None:
-        """Adjust the number of workers, from this worker's exchange until the job has no live worker."""
+    async def follow(self, first: Allocation | None, leaving: Collection[str]) -> None:
+        """Adjust the number of workers until no call is open.
+
+        `first` is the worker whose exchange begins this. The workers in `leaving` take no calls.
+        """
+        queue = self._queue
+        ramp = None if queue.is_pool else self._ramp(first)
+        while True:
+            await asyncio.sleep(POOL_STEP_SECONDS if queue.is_pool else STEP_SECONDS)
+            job = self._steered_job()
+            if job is None:
+                return
+            had_calls = bool(queue.open_calls)
+            with self._replica.telemetry.containing("blobs"), suppress(OrchError):  # the next step asks again
+                await self._step(job, leaving, ramp)
+            if not (had_calls or queue.open_calls):
+                return
+            if ramp is not None and not self._replica.store.snapshot().live_alloc_count(job.namespace, job.id):
+                return  # the pace is measured anew from the next worker's exchange
+
+    def _ramp(self, first: Allocation | None) -> WorkerRamp:
         now = self._context().now
-        is_first_claim = not self._finished  # a new leader has not seen the start
-        start = now - worker.create_time if is_first_claim else 0
-        ramp = WorkerRamp(start / SECOND, self._finished, now / SECOND)
-        while self._replica.store.snapshot().live_alloc_count(*self._owner[:2]):
-            await asyncio.sleep(STEP_SECONDS)
-            if not self._is_current():
-                return
-            with self._replica.telemetry.containing("blobs"), suppress(OrchError):  # the next step asks again
-                await self._step(ramp)
+        start = 0 if first is None or self._finished else now - first.create_time  # a new leader has not seen the start
+        return WorkerRamp(start / SECOND, self._finished, now / SECOND)
 
-    async def follow_pool(self, leaving: Collection[str]) -> None:
-        """Adjust the number of a pool's workers, until no call is open. The workers in `leaving` take no calls."""
-        while self._is_current() and (job := self._steered_job()) is not None:
-            had_calls = bool(self._queue.open_calls)
-            with self._replica.telemetry.containing("blobs"), suppress(OrchError):  # the next step asks again
-                await self._resize_pool(job, leaving)
-            await asyncio.sleep(POOL_STEP_SECONDS)
-            if job.status == DEAD or not (had_calls or self._queue.open_calls):
-                return
-
-    async def _resize_pool(self, job: Job, leaving: Collection[str]) -> None:
+    def _steered_job(self) -> Job | None:
         state = self._replica.store.snapshot()
-        limit = worker_limit(state, job)
-        if limit is None or limit.is_finished or job.status == DEAD:
+        job = state.job(*self._owner[:2])
+        if job is None or job.stop or job.status == DEAD or job.create_index != self._owner[2]:
+            return None
+        return job if state.level >= LEVEL and self._is_current() else None
+
+    async def _step(self, job: Job, leaving: Collection[str], ramp: WorkerRamp | None) -> None:
+        load = self._load(self._replica.store.snapshot(), job, leaving)
+        if load is None:
             return
-        change = resize(
-            self._queue,
-            current_workers(state, job),
-            leaving,
-            limit=limit.slots,
-            max_workers=sum(group.count for group in job.task_groups),
-            is_blocked=bool(state.blocked_evals_by_job(job.namespace, job.id)),
-        )
-        if not (change.refilled or change.unwanted or change.slots):
+        change = resize(load, load.max_workers if ramp is None else ramp.worthwhile(load, self._context().now / SECOND))
+        if not any(change):
             return
         evals = (replace(self._evaluation(job), wanted_workers=change.slots),)
         marks = dict.fromkeys(change.refilled, REPLACE) | dict.fromkeys(change.unwanted, DO_NOT_REPLACE)
         await self._replica.propose(AllocUpdateDesiredTransition(allocs=marks, evals=evals))
 
-    def _steered_job(self) -> Job | None:
-        state = self._replica.store.snapshot()
-        job = state.job(*self._owner[:2])
-        is_steered = job is not None and not job.stop and job.create_index == self._owner[2] and state.level >= LEVEL
-        return job if is_steered else None
-
-    async def _step(self, ramp: WorkerRamp) -> None:
-        state = self._replica.store.snapshot()
-        job = self._steered_job()
-        if job is None:
-            return
-        load = self._load(state, job)
-        slots = None if load is None else ramp.slots(load, self._context().now / SECOND)
-        if slots is not None:
-            await self._replica.propose(EvalUpdate(evals=(replace(self._evaluation(job), wanted_workers=slots),)))
-
-    def _load(self, state: Snapshot, job: Job) -> Load | None:
+    def _load(self, state: Snapshot, job: Job, leaving: Collection[str]) -> Load | None:
         """None while there is nothing to decide."""
-        count, queue = sum(group.count for group in job.task_groups), self._queue
+        count = sum(group.count for group in job.task_groups)
         if state.live_alloc_count(job.namespace, job.id) >= count:
             return None
         workers, limit = current_workers(state, job), worker_limit(state, job)
-        if not workers or (limit is not None and limit.is_finished):
+        if not (workers or self._queue.is_pool) or (limit is not None and limit.is_finished):
             return None
-        live = {worker.id for worker in workers if standing(worker) == "live"}
-        return Load(
-            finished=self._finished,
-            open=queue.open_calls,
-            unclaimed=queue.open_calls - queue.claimed(lambda worker: standing(state.alloc(worker))),
-            busy=len(live.intersection(queue.claimants)),
-            live=len(live),
-            filled=len({worker.name for worker in workers}),
+        return load_of(
+            self._queue,
+            workers,
+            leaving,
+            lambda worker: standing(state.alloc(worker)),
             limit=count if limit is None else limit.slots,
             max_workers=count,
             is_blocked=bool(state.blocked_evals_by_job(job.namespace, job.id)),
-            has_results=bool(queue.succeeded),
         )
 
     @property

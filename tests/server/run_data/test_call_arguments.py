@@ -52,7 +52,7 @@ def finish(world, *finished, head=b"value", is_error=False, output=None):
 
 
 def add_call(job, arguments):
-    return next(iter(add_calls(job, [arguments])), None)
+    return next(iter(add_calls(job, [arguments]).positions), None)
 
 
 def records(world, part=""):

@@ -46,7 +46,7 @@ def worker_limit(view: Snapshot, job: Job) -> WorkerLimit | None:
         return WorkerLimit(slots=request.wanted_workers)
     if last_exit:
         return WorkerLimit()
-    if keeps_worker(job):  # a pool starts without calls (`core/watchers/pool_size.py`)
+    if keeps_worker(job):  # a pool starts without calls
         return WorkerLimit(slots=1)
     if view.blocked_evals_by_job(job.namespace, job.id):
         return None  # the jobs behind it would take the capacity for which this job has waited

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 from typing import Any, Final
 
 import msgspec
@@ -17,7 +18,7 @@ from orch.core.run_data.chunks import CHUNK_BYTES
 from orch.core.state.run_data import stored
 from orch.core.state.workloads.job_history import collected_job
 from orch.formats.run_data.archive_names import ARCHIVE_PREFIXES
-from orch.model.errors import BadRequest, NotFound
+from orch.model.errors import BadRequest, NotFound, OrchError
 from orch.model.levels import CANCELLED_RANGES_LEVEL, POOL_LEVEL
 from orch.model.run_data.owners import JobOwner, UploadOwner, owner_in
 from orch.model.run_data.stored import JobKey, Owner
@@ -184,16 +185,24 @@ async def submit_call(server: Server, query: Query) -> Any:
     `Call` in the response is the position of the first call, or null if the job takes no more calls. `Count` is the
     number of calls that were added, which is 1 until an upgrade is finalized.
     Only the token that has registered the job may add calls.
+
+    With `wait`, `Page` in the response has the outcomes after `cursor`, as from `GET /v1/calls`. `Page` is absent if
+    they cannot be read.
     """
     if not query.text("job"):  # a client of release 0.6.0 probes the route before its upload
         return {"Call": None}
     request = CallRequest(job=job_of(query), submission=_submission_of(query.body or b""))
+    read = _read_of(query)
     try:
         await _demand_submitter(server, query)
     except NotFound:  # the job was garbage-collected or purged
         return {"Call": None}
     grant = await server.call_logs.ask(to_server.EXCHANGE_CALLS, request)
-    return {"Call": grant.calls[0] if grant.calls else None, "Count": len(grant.calls)}
+    response: dict[str, object] = {"Call": grant.calls[0] if grant.calls else None, "Count": len(grant.calls)}
+    if grant.calls and read.wait and READ_BLOBS.check(query.principal.acl, server.state(), query):
+        with suppress(OrchError):  # the calls are stored, which the caller must learn
+            response["Page"] = msgspec.to_builtins(await server.call_logs.ask(to_server.READ_OUTCOMES, read))
+    return response
 
 
 @call("/v1/calls/withdraw", needs=DELETE_BLOBS, is_json=False, work=WorkClass.WAITING)
@@ -297,6 +306,16 @@ def _call_of(query: Query) -> int | None:
     return int(text) if text else None
 
 
+def _read_of(query: Query) -> CallRequest:
+    return CallRequest(
+        job=job_of(query),
+        cursor=query.text("cursor"),
+        wait=min(query.wait / SECOND, MAX_WAIT_SECONDS) if query.text("wait") else 0.0,
+        counts_only=query.flag("counts_only"),
+        call=_call_of(query),
+    )
+
+
 @call("/v1/calls", methods=("GET",), needs=READ_BLOBS, work=WorkClass.WAITING)
 async def read_outcomes(server: Server, query: Query) -> Any:
     """The outcomes of a function run after `cursor`; `wait` blocks until there are some.
@@ -306,14 +325,7 @@ async def read_outcomes(server: Server, query: Query) -> Any:
     """
     if query.flag("collected") and (page := await collected_calls(server, query)) is not None:
         return msgspec.to_builtins(replace(page, outcomes=()) if query.flag("counts_only") else page)
-    request = CallRequest(
-        job=job_of(query),
-        cursor=query.text("cursor"),
-        wait=min(query.wait / SECOND, MAX_WAIT_SECONDS) if query.text("wait") else 0.0,
-        counts_only=query.flag("counts_only"),
-        call=_call_of(query),
-    )
-    return msgspec.to_builtins(await server.call_logs.ask(to_server.READ_OUTCOMES, request))
+    return msgspec.to_builtins(await server.call_logs.ask(to_server.READ_OUTCOMES, _read_of(query)))
 
 
 @call(
