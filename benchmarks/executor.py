@@ -1,12 +1,14 @@
 """`orch.Executor` beside Ray's tasks. Each figure is one JSON line.
 
     python -m benchmarks.executor [speed] [--runs 3]      the rate of 20,000 trivial calls on two workers, the time of
-                                                          one call at a time, and eight calls of 1 s on eight workers
+                                                          one call at a time, from one thread and from 16, and eight
+                                                          calls of 1 s on eight workers
     python -m benchmarks.executor million [--calls N]     memory and stored bytes, after each tenth of the calls
 
 `speed` starts both clusters on loopback, and measures them in turns on workers that already run. orch stores each call
-and each result durably, and Ray keeps them in memory. Each figure is the median of the runs. `million` has at most
-10,000 calls in flight, through `map` with `buffersize`.
+and each result durably, and Ray keeps them in memory. `fsync` is one write of the log with its sync, of which a call
+has two. Each figure is the median of the runs. `million` has at most 10,000 calls in flight, through `map` with
+`buffersize`.
 """
 
 from __future__ import annotations
@@ -15,11 +17,13 @@ import functools
 import multiprocessing
 import os
 import statistics
+import tempfile
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterable
-from concurrent.futures import ProcessPoolExecutor
+from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from contextlib import ExitStack
+from pathlib import Path
 from typing import Any, Final
 
 import psutil
@@ -28,10 +32,13 @@ import orch
 from benchmarks.clusters import dev_cluster
 from benchmarks.functions import ray_cluster
 from benchmarks.support import argument_parser, report, seconds_of
+from orch.common.storage.wal import WriteAheadLog
+from orch.core.raft.messages import Entry
 from orch.sdk.client.sync_client import Client
 
 CALLS: Final = 20_000
 SINGLE_CALLS: Final = 300
+THREADS: Final = 16
 SLEEPERS: Final = 8
 IN_FLIGHT: Final = 10_000
 MIB: Final = 1 << 20
@@ -80,9 +87,18 @@ def warm_ray() -> RunAll:
     return warm(on_ray())
 
 
-def ray_turn() -> tuple[float, float]:
+def turn(run_all: RunAll) -> dict[tuple[str, str], float]:
+    """The figures that both sides have, by name and unit."""
+    return {
+        ("rate", "calls/s"): rate(run_all),
+        ("single", "ms"): single_call_ms(run_all),
+        ("threads", "ms"): threaded_call_ms(run_all),
+    }
+
+
+def ray_turn() -> dict[tuple[str, str], float]:
     """In the peer's process."""
-    return rate(warm_ray()), single_call_ms(warm_ray())
+    return turn(warm_ray())
 
 
 def stop_ray() -> None:
@@ -104,17 +120,36 @@ def single_call_ms(run_all: RunAll) -> float:
     return 1e3 * statistics.median(seconds_of(lambda: run_all(double, [1])) for _ in range(SINGLE_CALLS))
 
 
+def threaded_call_ms(run_all: RunAll) -> float:
+    """The time for each call, while several threads each make one call at a time."""
+    with ThreadPoolExecutor(THREADS) as threads:
+        numbers = range(THREADS * 50)
+        seconds = seconds_of(lambda: list(threads.map(lambda number: run_all(double, [number]), numbers)))
+    return 1e3 * seconds / len(numbers)
+
+
+def fsync_ms() -> float:
+    """The median time of a log's write, on the file system that has the cluster's data."""
+    with tempfile.TemporaryDirectory() as directory, WriteAheadLog(Path(directory)) as wal:
+
+        def write(index: int) -> None:
+            wal.append(None, [Entry(index=index, term=1, data=bytes(400))])
+            wal.sync()
+
+        return 1e3 * statistics.median(seconds_of(functools.partial(write, index)) for index in range(1, SINGLE_CALLS))
+
+
 def speed(runs: int) -> None:
-    """The first three rows."""
+    """All rows but the last."""
     figures: dict[tuple[str, str], list[float]] = defaultdict(list)
     with executor(2) as pool, ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as peer:
         run_all = warm(on_orch(pool))
         try:
             for _ in range(runs):
-                turns = {"orch": (rate(run_all), single_call_ms(run_all)), "ray": peer.submit(ray_turn).result()}
-                for side, (calls_per_second, milliseconds) in turns.items():
-                    figures[f"rate.{side}", "calls/s"].append(calls_per_second)
-                    figures[f"single.{side}", "ms"].append(milliseconds)
+                for side, found in {"orch": turn(run_all), "ray": peer.submit(ray_turn).result()}.items():
+                    for (name, unit), value in found.items():
+                        figures[f"{name}.{side}", unit].append(value)
+                figures["fsync", "ms"].append(fsync_ms())
         finally:
             peer.submit(stop_ray).result()
     with executor(SLEEPERS) as pool:

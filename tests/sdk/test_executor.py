@@ -3,6 +3,7 @@
 import asyncio
 import concurrent.futures
 import os
+import queue
 import sys
 import textwrap
 import threading
@@ -11,6 +12,8 @@ import time
 import pytest
 
 import orch
+from orch.sdk.function.results import OutcomeReader
+from orch.sdk.kept_worker import dispatcher
 from tests.support.wait import wait_until
 
 pytestmark = pytest.mark.slow
@@ -70,6 +73,23 @@ def test_futures_of_different_callables_share_a_worker_and_outlive_the_executor(
     assert [list(future.handle().logs()) for future in printing] == [[str(number)] for number in range(50)]
     job = running.cluster.job(first.handle().id).wait("complete", TIMEOUT)
     assert job.results()[:2] == [first.result(), 4]
+
+
+def test_a_lone_call_takes_one_request_and_its_callback_can_wait_for_a_further_call(executor, monkeypatch):
+    monkeypatch.setattr(dispatcher, "QUICK_SECONDS", 10)
+    pool = executor(1)
+    assert pool.submit(time.sleep, 0).result(TIMEOUT) is None
+    wait_until(lambda: not any(job.has_reader for job in pool._dispatcher._jobs))
+    reads = []
+    read = OutcomeReader.read
+    monkeypatch.setattr(OutcomeReader, "read", lambda *args: reads.append(args) or read(*args))
+    positions = queue.SimpleQueue()
+    future = pool.submit(time.sleep, 0.2)
+    assert (future.result(TIMEOUT), reads) == (None, [])
+    pool.submit(time.sleep, 0.2).add_done_callback(
+        lambda _: positions.put(pool.submit(abs, 1).handle(TIMEOUT).position)
+    )
+    assert positions.get(timeout=TIMEOUT) == 3
 
 
 def test_a_failure_is_the_calls_own_and_fails_no_other_call(executor):

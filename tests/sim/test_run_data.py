@@ -80,6 +80,7 @@ CALLS = replace(short_run("crash_leader", "partition", "transfer", "restore"), h
 def test_each_call_of_a_kept_worker_has_exactly_one_outcome() -> None:
     events = Counter(simulate_run_data(CALLS, None))
     assert all(events[name] for name in ("call finished", "call rejected", "kept worker lost", "idle worker dismissed"))
+    assert events["call log compacted"]
     assert events == Counter(simulate_run_data(CALLS, None))
 
 

@@ -5,15 +5,17 @@ its own state. What may be large is a second blob, which is committed together w
 
 | Blob | Holds | Lasts |
 |---|---|---|
-| `ENTRY` | a submission's key, claims, and which calls have succeeded or failed | as long as the job |
+| `ENTRY` | a submission's key, claims, and which calls have succeeded or failed | until a summary |
 | `ENTRY.arguments` | the arguments of the entry's submission | until all its calls have outcomes |
-| `ENTRY.report` | the whole entry, if its outcomes and its output are too large for `ENTRY` | as long as the job |
+| `ENTRY.report` | the whole entry, if its outcomes and its output are too large for `ENTRY` | until they are merged |
+| `ENTRY.from-FIRST` | the merged outcomes of the entries from `FIRST` to `ENTRY` | as long as the job |
 
 No route takes a blob name with a dot, so only the leader reads and writes the second blobs.
 """
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterable
 from typing import Final
 
@@ -21,7 +23,7 @@ from msgspec.structs import replace
 
 from orch.core.run_data.chunks import INLINE_BYTES
 from orch.model.encoding.codec import pack, unpack
-from orch.model.runs.calls import LOG_PREFIX, CancelledItems, LogEntry, Outcome, Submission
+from orch.model.runs.calls import LOG_PREFIX, CancelledItems, LogEntry, LogSummary, Outcome, Submission
 
 INLINE_CALL_BYTES: Final = 256
 """An entry whose outcomes are no larger on average is a part of its record in the Raft log."""
@@ -40,6 +42,23 @@ def report_name(entry_name: str) -> str:
     return f"{entry_name}.report"
 
 
+def merged_name(first_entry: str, last_entry: str) -> str:
+    return f"{last_entry}.from-{first_entry}"
+
+
+def entry_of(blob: str) -> str:
+    """The name of the entry to which a blob belongs."""
+    return blob.partition(".")[0]
+
+
+def replaced_by(name: str, summary: LogSummary, blobs: Iterable[str]) -> list[str]:
+    """Those of a job's blobs that the log no longer needs once the entry of this name has the summary."""
+    needed = {blob for report in summary.reports for blob in (report.name, report_name(report.name))}
+    earlier = [blob for blob in blobs if blob.startswith(LOG_PREFIX) and entry_of(blob) < name and blob not in needed]
+    with_arguments = {accepted.entry for accepted in summary.submissions}  # a whole entry has its arguments itself
+    return [blob for blob in earlier if entry_of(blob) not in with_arguments]
+
+
 def newest_entry(names: Iterable[str]) -> str:
     """The highest name of an entry among a job's blobs; empty without a log."""
     return max((name for name in names if name.startswith(LOG_PREFIX) and "." not in name), default="")
@@ -52,6 +71,8 @@ def inline_bytes(entry: LogEntry) -> int:
 
 def inline_pool_bytes(entry: LogEntry) -> int:
     """As `inline_bytes`, for the blobs of `split`."""
+    if entry.summary is not None:
+        return sys.maxsize
     calls = len(entry.outcomes)
     outcome_bytes = INLINE_CALL_BYTES * min(calls, INLINE_POOL_CALLS) + STATUS_BYTES * calls
     return INLINE_BYTES + outcome_bytes + CLAIM_BYTES * len(entry.holding)

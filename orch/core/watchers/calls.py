@@ -18,6 +18,7 @@ gets 51, about half of an equal share, so that all workers finish together. No b
 from __future__ import annotations
 
 import re
+import zlib
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from itertools import chain, islice
 from typing import Final, Literal, final
@@ -26,7 +27,7 @@ from orch.model.allocs.alloc import Allocation
 from orch.model.allocs.exit_rules import failed_by_host, was_interrupted
 from orch.model.allocs.termination import LIMITS, reason_of
 from orch.model.runs.arrays import gives_way
-from orch.model.runs.calls import MAX_BATCH, MAX_RANGES, CancelledItems, Exchange, Grant, LogEntry, Outcome
+from orch.model.runs.calls import MAX_BATCH, MAX_RANGES, CancelledItems, Exchange, Grant, LogEntry, Outcome, QueueState
 
 Standing = Literal["live", "stopping", "gone", "failed"]
 """What a worker's state means for its claims. A `stopping` worker keeps its claims, but gets no new calls.
@@ -189,6 +190,9 @@ class CallQueue:
     def apply(self, entry: LogEntry) -> None:
         """Take the next entry of the log."""
         self.begin(entry.round)
+        if entry.summary is not None:
+            self._restore(entry.summary.queue)
+            return
         if entry.submission is not None:
             self.total += entry.submission.count
             self._states += bytes([_OPEN]) * entry.submission.count
@@ -209,6 +213,26 @@ class CallQueue:
             self.first_calls.setdefault(entry.worker, entry.holding[0])
         first_unclaimed = max(self._next, max(entry.holding, default=-1) + 1)
         self._next = next(self._open_from(first_unclaimed), self.total)
+
+    def state(self) -> QueueState:
+        """For a summary of the log."""
+        return QueueState(
+            states=zlib.compress(self._states, 1),
+            claims=dict(self._claims),
+            first_calls=dict(self.first_calls),
+            returned=tuple(sorted(self._returned)),
+            next_call=self._next,
+        )
+
+    def _restore(self, state: QueueState) -> None:
+        self._states = bytearray(zlib.decompress(state.states))
+        self.total = len(self._states)
+        self.succeeded = self._states.count(_SUCCEEDED)
+        self.failed = self._states.count(_FAILED)
+        self._claims = dict(state.claims)
+        self.first_calls = dict(state.first_calls)
+        self._returned = set(state.returned)
+        self._next = state.next_call
 
     def _cancel(self, cancelled: Sequence[CancelledItems]) -> list[int]:
         """Fail the open items among these. Returns those that were claimed or returned."""

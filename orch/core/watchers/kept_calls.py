@@ -18,21 +18,30 @@ from __future__ import annotations
 
 import math
 from bisect import bisect_right
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from operator import attrgetter
-from typing import Final, NamedTuple, final
+from typing import Final, final
+
+from msgspec.structs import replace
 
 from orch.core.state.snapshot import Snapshot
 from orch.core.watchers.calls import CallQueue, StandingOf
 from orch.model.allocs.alloc import Allocation
 from orch.model.jobs.job import DEAD, Job
-from orch.model.runs.calls import MAX_CALLS, MAX_POOL_CALLS, LogEntry, Outcome, Submission
+from orch.model.runs.calls import MAX_CALLS, MAX_POOL_CALLS, Accepted, LogEntry, LogSummary, Outcome, Report, Submission
 from orch.model.values import SECOND
 from orch.task.calls import heads
 from orch.task.calls.heads import CANCELLED
 
 FIRST_CALL_SECONDS: Final = 60.0
 """The caller registers the job before it sends the first call, and may have large arguments to upload in between."""
+SUMMARY_ENTRIES: Final = 2048
+SUMMARY_CALLS: Final = 32_768
+"""A log gets a summary after so many entries or outcomes, either of which take a few megabytes of the state."""
+REMEMBERED_KEYS: Final = 2048
+"""A submission that is repeated after so many others, and whose calls have finished, may add its calls again."""
+MAX_SUMMARIZED: Final = 4096
+"""With more unfinished submissions, a summary would be large, and would save little."""
 
 
 def failure(call: int, reason: str) -> Outcome:
@@ -62,14 +71,6 @@ def seconds_to_half_limit(state: Snapshot, worker: Allocation, *, now: int) -> f
     return max((worker.create_time + group.max_run_duration // 2 - now) / SECOND, 0.0)
 
 
-class Accepted(NamedTuple):
-    """A submission in the log. The entry's name and the key name the blobs of its arguments."""
-
-    entry: str
-    key: str
-    calls: range
-
-
 @final
 class KeptCalls:
     """What the log of a pool has besides claims and outcomes. Times are monotonic seconds."""
@@ -79,41 +80,67 @@ class KeptCalls:
         self.by_key: dict[str, Accepted] = {}
         self.submissions: list[Accepted] = []
         """In the order of their calls."""
-        self.reports: list[str] = []
-        """For each call, the name of the entry with its outcome; empty while the call is open."""
         self.queue = queue
         self._keep_seconds = keep_seconds
         self._active_at = now
         """A new leader starts the time again, because entries have no clock."""
         self._idle_since: dict[str, float] = {}
         """By worker."""
+        self._entries = 0
+        self._outcomes = 0
+        """Both since the last summary."""
 
     def apply(self, name: str, entry: LogEntry, now: float) -> None:
-        """Take the next entry of the log, which the queue takes too."""
+        """Take the next entry of the log, after the queue."""
+        self._entries += 1
+        self._outcomes += len(entry.outcomes)
+        if entry.summary is not None:
+            self.submissions = list(entry.summary.submissions)
+            self.by_key = {accepted.key: accepted for accepted in self.submissions}
+            self._entries = self._outcomes = 0
         if entry.submission is not None:
-            first = len(self.reports)
-            accepted = Accepted(name, entry.submission.key, range(first, first + entry.submission.count))
-            self.by_key[accepted.key] = accepted
+            key, count = entry.submission.key, entry.submission.count
+            accepted = Accepted(entry=name, key=key, first_call=self.queue.total - count, count=count)
+            self.by_key[key] = accepted
             self.submissions.append(accepted)
-            self.reports += [""] * len(accepted.calls)
-        for outcome in entry.outcomes:
-            if 0 <= outcome.call < len(self.reports):
-                self.reports[outcome.call] = name
         if entry.outcomes:
             self._active_at = now
         if entry.outcomes or entry.holding:
             self._idle_since.pop(entry.worker, None)
         self.is_closed = self.is_closed or entry.closes
 
+    @property
+    def is_summary_due(self) -> bool:
+        """Whether the log has grown enough, and few of its submissions are unfinished."""
+        if self._entries < SUMMARY_ENTRIES and self._outcomes < SUMMARY_CALLS:
+            return False
+        if len(self.submissions) <= MAX_SUMMARIZED:
+            return True
+        return not self.queue.has_open(self.submissions[-MAX_SUMMARIZED - 1].calls)  # calls are claimed in order
+
+    def summary(self, reports: tuple[Report, ...], has_arguments: Callable[[Accepted], bool]) -> LogEntry:
+        """The entry that takes the place of all entries so far. A submission that is only remembered names no entry."""
+        submissions = []
+        for age, accepted in enumerate(reversed(self.submissions)):
+            if accepted.entry and (self.queue.has_open(accepted.calls) or has_arguments(accepted)):
+                submissions.append(accepted)
+            elif age < REMEMBERED_KEYS:
+                submissions.append(replace(accepted, entry=""))
+        summary = LogSummary(queue=self.queue.state(), submissions=tuple(reversed(submissions)), reports=reports)
+        return LogEntry(round=self.queue.round, closes=self.is_closed, summary=summary)
+
     def submission_of(self, call: int) -> Accepted:
-        return self.submissions[bisect_right(self.submissions, call, key=attrgetter("calls.start")) - 1]
+        """Of a call that was open at the last summary, or is newer."""
+        return self.submissions[bisect_right(self.submissions, call, key=attrgetter("first_call")) - 1]
 
     def finished(self, calls: Iterable[int]) -> list[Accepted]:
         """The submissions of these calls that have no open call, and so no longer need their arguments."""
         submissions: list[Accepted] = []
+        covered = range(0)
         for call in sorted(calls):
-            if 0 <= call < self.queue.total and not (submissions and call in submissions[-1].calls):
+            if 0 <= call < self.queue.total and call not in covered:
                 submissions.append(self.submission_of(call))
+                covered = submissions[-1].calls
         return [accepted for accepted in submissions if not self.queue.has_open(accepted.calls)]
 
     def waiting_calls(self, standing_of: StandingOf) -> int:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 from msgspec.structs import replace
@@ -14,9 +14,9 @@ from orch.task.items.item_record import Head
 INLINE_ARGUMENT_BYTES: Final = 64 << 10
 """Larger arguments of a kept worker's call are blobs, which do not pass through the leader's event loop."""
 MAX_CALLS: Final = 100_000
-"""Of a map, whose caller pickles the arguments of every call, and of a pool's submissions, which a leader replays."""
+"""Of a map, whose caller pickles the arguments of every call, and of the submissions that a pool's leader remembers."""
 MAX_POOL_CALLS: Final = 1 << 20
-"""In one job of a pool. A new leader replays about 16 bytes for each call."""
+"""In one job of a pool. The leader holds a byte for each call."""
 MAX_ITEMS: Final = 4_000_000
 MAX_KEEP_SECONDS: Final = 24 * 3600
 """A worker that a forgotten notebook has left must not stay for weeks on a quiet cluster."""
@@ -161,6 +161,46 @@ class Grant(Record):
     """Those items of a cancellation that were open. After `MAX_RANGES` ranges, further items may still be open."""
 
 
+class Report(Record):
+    """A blob of a call log that has outcomes, and the range in which their calls lie."""
+
+    name: str = ""
+    lowest: int = 0
+    highest: int = 0
+
+
+class Accepted(Record):
+    """A submission in a pool's log. The entry's name and the key name the blobs of its arguments."""
+
+    entry: str = ""
+    key: str = ""
+    first_call: int = 0
+    count: int = 1
+
+    @property
+    def calls(self) -> range:
+        return range(self.first_call, self.first_call + self.count)
+
+
+class QueueState(Record):
+    """The fields of a `CallQueue`. `states` is compressed with zlib."""
+
+    states: bytes = b""
+    claims: Mapping[str, tuple[int, ...]] = {}
+    first_calls: Mapping[str, int] = {}
+    returned: tuple[int, ...] = ()
+    next_call: int = 0
+
+
+class LogSummary(Record):
+    """Takes the place of all earlier entries of a pool's log."""
+
+    queue: QueueState = QueueState()
+    submissions: tuple[Accepted, ...] = ()
+    """Those that still have arguments, and the newest."""
+    reports: tuple[Report, ...] = ()
+
+
 class LogEntry(Record):
     """One accepted exchange or submission; `previous` names the blob of the entry before it.
 
@@ -178,6 +218,7 @@ class LogEntry(Record):
     output: PrintedOutput | None = None
     closes: bool = False
     cancelled: tuple[CancelledItems, ...] = ()
+    summary: LogSummary | None = None
 
 
 class OutcomePage(Record):

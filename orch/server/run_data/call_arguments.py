@@ -11,12 +11,11 @@ from typing import Final, final
 from orch.core.run_data.call_blobs import arguments_name, heads_in
 from orch.core.run_data.rules import MAX_DELETIONS
 from orch.core.state.run_data import stored
-from orch.core.watchers.kept_calls import Accepted
 from orch.model.encoding.codec import unpack
 from orch.model.errors import OrchError
 from orch.model.run_data.names import ARGUMENTS_PREFIX
 from orch.model.run_data.stored import DataRecord, DataSweep, Owner, RecordKey
-from orch.model.runs.calls import LogEntry
+from orch.model.runs.calls import Accepted, LogEntry
 from orch.server.consensus.replica import Replica
 from orch.server.run_data.store import RunDataStore
 
@@ -48,11 +47,11 @@ class CallArguments:
             self._cached[submission.entry] = heads
             if len(self._cached) > CACHED_SUBMISSIONS:
                 del self._cached[next(iter(self._cached))]
-        return heads[call - submission.calls.start] if heads else b""
+        return heads[call - submission.first_call] if heads else b""
 
     async def _heads(self, submission: Accepted) -> tuple[bytes, ...]:
         if (blob := await self._store.read(self._owner, arguments_name(submission.entry))) is not None:
-            return heads_in(blob, len(submission.calls))
+            return heads_in(blob, submission.count)
         data = await self._store.read(self._owner, submission.entry)
         whole = None if data is None else unpack(data, LogEntry).submission  # an entry that is stored whole
         return (whole.arguments,) if whole and whole.arguments else ()
@@ -65,6 +64,10 @@ class CallArguments:
                 self._has_large.set()  # the next call may need the namespace's quota
         if self._unneeded and (self._deleting is None or self._deleting.done()):
             self._deleting = self._store.spawn(self._delete())
+
+    def are_stored(self, submission: Accepted) -> bool:
+        """Whether any of the submission's arguments have a blob of their own."""
+        return any(self._records_of(submission))
 
     def _records_of(self, call: Accepted) -> Iterator[DataRecord]:
         if (head := self._store.record(self._owner, arguments_name(call.entry))) is not None:

@@ -5,7 +5,7 @@ predecessor, because an entry whose write timed out may still be committed. A ne
 highest name.
 
 A pool, the job of an executor or of a function with `keep_warm`, has the same log, to which its caller adds calls
-(`core/watchers/kept_calls.py`).
+(`core/watchers/kept_calls.py`). Such a log may never end, so it is compacted (`log_compaction.py`).
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ import time
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, Final, final
 
 from msgspec.structs import replace
@@ -28,6 +29,7 @@ from orch.core.broker.giving_way import should_give_way
 from orch.core.operations.context import Context
 from orch.core.operations.replies import evaluation_of
 from orch.core.run_data import call_blobs
+from orch.core.run_data.call_reports import Reports, report_of
 from orch.core.state.run_data import stored
 from orch.core.state.workloads.job_history import collected_job
 from orch.core.watchers import kept_replacement
@@ -67,7 +69,7 @@ from orch.model.util.sizes import plural
 from orch.model.values import SECOND
 from orch.server.consensus.replica import Replica
 from orch.server.rpc.router import Router
-from orch.server.run_data import item_outputs, item_publishing, stored_outcomes
+from orch.server.run_data import item_outputs, item_publishing, log_compaction, stored_outcomes
 from orch.server.run_data.call_arguments import CallArguments
 from orch.server.run_data.idle_workers import IdleWorkers
 from orch.server.run_data.store import RunDataStore
@@ -88,6 +90,8 @@ _WITHIN: Final = "~"
 SETTLE_SECONDS: Final = 3.0
 """How long a node's report waits for the call log of a worker that has ended."""
 LOAD_AT_ONCE: Final = 50
+COMPACTION_PAUSE: Final = 10.0
+"""The seconds between a compaction that has failed and the next."""
 IDLE_SECONDS: Final = 600.0
 """How long the leader keeps an unused log in memory."""
 
@@ -101,9 +105,8 @@ class _Log:
     queue: CallQueue
     is_loaded: bool = False
     head: str = ""
-    reports: list[str] = field(default_factory=list)
-    """The entries that have outcomes."""
-    positions: dict[str, int] = field(default_factory=dict)
+    reports: Reports = field(default_factory=Reports)
+    """A summary replaces this object."""
     exit_codes: dict[int, int] = field(default_factory=dict)
     """The highest exit code of an array's items, by round."""
     trouble: str = ""
@@ -114,7 +117,8 @@ class _Log:
     """Both outlast the request that started them, which may time out first."""
     kept: IdleWorkers | None = None
     arguments: CallArguments | None = None
-    """Both only for a pool."""
+    compacting: asyncio.Task[None] | None = None
+    """These three only for a pool."""
     counting: asyncio.Task[None] | None = None
     """Adjusts the number of the job's workers."""
     used: float = 0.0
@@ -123,7 +127,7 @@ class _Log:
 
     def reset(self, queue: CallQueue) -> None:
         """Discard what an interrupted load has replayed."""
-        self.queue, self.head, self.reports, self.positions = queue, "", [], {}
+        self.queue, self.head, self.reports = queue, "", Reports()
 
     def add(self, name: str, entry: LogEntry) -> None:
         self.queue.apply(entry)
@@ -131,9 +135,10 @@ class _Log:
         if self.kept is not None:
             self.kept.calls.apply(name, entry, time.monotonic())
             self.kept.wake()
+        if entry.summary is not None:
+            self.reports = Reports(entry.summary.reports)
         if entry.outcomes or entry.cancelled:
-            self.reports.append(name)
-            self.positions[name] = len(self.reports)
+            self.reports.add(report_of(name, entry.outcomes))
             self.grown.set()
             self.grown = asyncio.Event()
 
@@ -457,8 +462,8 @@ class CallLogs:
         return await asyncio.shield(log.checking_outputs)
 
     async def _results(self, log: _Log) -> AsyncIterator[Outcome]:
-        for name in tuple(log.reports):
-            for outcome in (await self._entry(log, name)).outcomes:
+        for report in tuple(log.reports.all):
+            for outcome in (await self._entry(log, report.name)).outcomes:
                 if not outcome.is_error:
                     yield outcome
 
@@ -602,11 +607,11 @@ class CallLogs:
         outcomes: list[Outcome] = []
         outputs: dict[int, PrintedOutput] = {}
         size = 0
-        for number, name in enumerate(log.reports, 1):
+        for number, report in enumerate(log.reports.all, 1):
             if size >= PAGE_BYTES:
                 yield StoredPage(page=replace(counts, outcomes=tuple(outcomes)), outputs=outputs)
                 outcomes, outputs, size = [], {}, 0
-            entry = await self._entry(log, name)
+            entry = await self._entry(log, report.name)
             outcomes += (outcome for outcome in entry.outcomes if entry.round == queue.round or not outcome.is_error)
             size += sum(outcome.size for outcome in entry.outcomes)
             if entry.output is not None:
@@ -673,8 +678,11 @@ class CallLogs:
         blobs = {name: pack(entry)} if is_whole else call_blobs.split(name, entry)
         inline_bytes = call_blobs.inline_bytes(entry) if is_whole else call_blobs.inline_pool_bytes(entry)
         has_arguments = entry.submission is not None  # which only the readers of an upload may see
+        is_exempt = entry.summary is not None  # from the namespace's limit, since a summary frees more than it takes
         try:
-            await self._store.contents.write(log.owner, blobs, inline_bytes=inline_bytes, is_upload=has_arguments)
+            await self._store.contents.write(
+                log.owner, blobs, inline_bytes=inline_bytes, is_upload=has_arguments, is_import=is_exempt
+            )
         except OrchError as error:
             log.trouble = str(error) if isinstance(error, DiskFull | Unavailable) else ""
             raise
@@ -682,23 +690,52 @@ class CallLogs:
         log.note_exit_codes(entry)
         log.add(name, entry)
         log.free_arguments(outcome.call for outcome in entry.outcomes)
+        is_compacting = log.compacting is not None and not log.compacting.done()
+        if log.kept is not None and not (is_whole or is_compacting) and log.kept.calls.is_summary_due:
+            log.compacting = self._store.spawn(self._compact(log, log.kept.calls))
+
+    async def _compact(self, log: _Log, calls: KeptCalls) -> None:
+        assert log.arguments is not None
+        unmerged = log.reports.all[log.reports.merged :]
+        try:
+            merged = await log_compaction.merge(self._store, log.owner, unmerged, partial(self._entry, log))
+            async with log.lock:
+                if not self._is_current(log):
+                    return
+                entry = calls.summary(log.reports.with_merged(merged, len(unmerged)), log.arguments.are_stored)
+                await self._append(log, entry)
+                name = log.head
+            assert entry.summary is not None
+            is_current = partial(self._is_current, log)
+            await log_compaction.delete_replaced(self._replica, log.owner, name, entry.summary, is_current)
+        except OrchError as error:
+            _logger.info("the call log of job %r is compacted later: %s", log.owner[1], error)
+            await asyncio.sleep(COMPACTION_PAUSE)
 
     async def _page(self, log: _Log, request: CallRequest) -> OutcomePage:
+        """Waits for news, if the request does."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(request.wait):
+                while request.wait and not _has_news(log, request):
+                    await log.grown.wait()
+        while True:
+            reports = log.reports
+            try:
+                if request.call is not None:
+                    return await self._call_page(log, request.call)
+                return await self._next_page(log, request)
+            except DataLost:
+                if log.reports is reports:  # or else a compaction has moved the outcomes during the read
+                    raise
+
+    async def _next_page(self, log: _Log, request: CallRequest) -> OutcomePage:
         """A cursor that is not in this leader's chain starts over; the reader skips what it has."""
-        if request.call is not None:
-            return await self._call_page(log, request.call, request.wait)
-        name, _, within = request.cursor.partition(_WITHIN)
-        position, size, queue = log.positions.get(name, 0), 0, log.queue
-        skipped = int(within) if position and within.isdecimal() and len(within) < 10 else 0
-        if skipped:
-            position -= 1
-        if request.wait and position == len(log.reports):
-            with suppress(TimeoutError):
-                await asyncio.wait_for(log.grown.wait(), request.wait)
+        reports, size, queue = log.reports, 0, log.queue
+        position, skipped = _place_of(reports, request.cursor)
         outcomes: list[Outcome] = []
         ranges: list[CancelledItems] = []
-        while position < len(log.reports) and size < PAGE_BYTES and not request.counts_only:
-            entry = await self._entry(log, log.reports[position])
+        while position < len(reports.all) and size < PAGE_BYTES and not request.counts_only:
+            entry = await self._entry(log, reports.all[position].name)
             cancelled = entry.cancelled if entry.round == queue.round else ()
             if request.takes_ranges:
                 ranges += cancelled
@@ -713,12 +750,12 @@ class CallLogs:
             skipped = 0
             outcomes += (one for one in entry.outcomes if entry.round == queue.round or not one.is_error)
             position, size = position + 1, size + sum(outcome.size for outcome in entry.outcomes)
-        cursor = log.reports[position - 1] if position else ""
+        cursor = reports.all[position - 1].name if position else ""
         return OutcomePage(
             outcomes=tuple(outcomes),
             cancelled=tuple(ranges),
-            cursor=f"{log.reports[position]}{_WITHIN}{skipped}" if skipped else cursor,
-            has_more=position < len(log.reports),
+            cursor=f"{reports.all[position].name}{_WITHIN}{skipped}" if skipped else cursor,
+            has_more=position < len(reports.all) or log.reports is not reports,
             is_logged=bool(log.head),
             succeeded=queue.succeeded,
             failed=queue.failed,
@@ -729,24 +766,36 @@ class CallLogs:
             running=tuple(queue.claims_of_worker(worker)[0] for worker in queue.claimants) if log.kept else (),
         )
 
-    async def _call_page(self, log: _Log, call: int, seconds: float) -> OutcomePage:
-        """The state of one call of a kept worker, once the call has an outcome or the time has passed."""
+    async def _call_page(self, log: _Log, call: int) -> OutcomePage:
+        """The state of one call of a kept worker."""
         kept = log.kept
         if kept is None or not 0 <= call < log.queue.total:
             raise BadRequest(f"job {log.owner[1]!r} has no call {call} of a function with keep_warm")
-        with suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
-                while log.queue.is_open(call):
-                    await log.grown.wait()
         if log.queue.is_open(call):
             claims = (log.queue.grant(worker, self._standing).calls for worker in log.queue.claimants)
             is_claimed = any(call in calls for calls in claims)
             output = kept.live_output(call)
             return OutcomePage(is_logged=True, claimed=int(is_claimed), output=output, trouble=log.trouble)
-        entry = await self._entry(log, kept.calls.reports[call])
-        outcomes = tuple(outcome for outcome in entry.outcomes if outcome.call == call)
-        output = outcomes[0].output or (entry.output if entry.outcomes[0].call == call else None)
-        return OutcomePage(is_logged=True, outcomes=outcomes, output=output or kept.live_output(call))
+        for name in log.reports.may_have(call):
+            entry = await self._entry(log, name)
+            if outcomes := tuple(outcome for outcome in entry.outcomes if outcome.call == call):
+                output = outcomes[0].output or (entry.output if entry.outcomes[0].call == call else None)
+                return OutcomePage(is_logged=True, outcomes=outcomes, output=output or kept.live_output(call))
+        raise DataLost(f"stored run data is lost: no server has the outcome of call {call} of job {log.owner[1]!r}")
+
+
+def _place_of(reports: Reports, cursor: str) -> tuple[int, int]:
+    """The position of the next report for a reader, and how many of that report's cancelled items the reader has."""
+    name, _, within = cursor.partition(_WITHIN)
+    position = reports.position_after(name)
+    skipped = int(within) if position and within.isdecimal() and len(within) < 10 else 0
+    return position - 1 if skipped else position, skipped
+
+
+def _has_news(log: _Log, request: CallRequest) -> bool:
+    if request.call is not None:
+        return log.kept is None or not log.queue.is_open(request.call)
+    return _place_of(log.reports, request.cursor)[0] < len(log.reports.all)
 
 
 async def _describe_failed(queue: CallQueue, job: Job) -> str:

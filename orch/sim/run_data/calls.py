@@ -4,6 +4,7 @@
 - Each acknowledged call gets exactly one outcome, which is its own result or its cancellation, and never changes.
 - A worker is dismissed in the end, and only after all calls of its job. No further worker starts for that job.
 - A worker gets the arguments of its call, and the arguments of each finished call are deleted in the end.
+- All of this holds through the compactions of a log.
 - Each entry is a part of the Raft log, although some arguments and results are chunks.
 
 The promises end for a job that a restore drops.
@@ -13,7 +14,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, field
 from itertools import count
 from random import Random
@@ -27,6 +28,7 @@ from orch.common.protocols import to_server
 from orch.common.protocols.messages import CallRequest
 from orch.core.run_data.call_blobs import arguments_name, newest_entry
 from orch.core.run_data.chunks import INLINE_BYTES
+from orch.core.watchers import kept_calls
 from orch.model.allocs.alloc import COMPLETE, LOST, Allocation
 from orch.model.command import AllocClientUpdate, ApplyPlanResults, JobRegister
 from orch.model.command_base import Command
@@ -53,6 +55,7 @@ WAIT_SECONDS: Final = 2.0
 LARGE: Final = b" " * 2 * INLINE_BYTES
 """Ends the arguments and the results that must be chunks."""
 CANCELLED: Final = b"cancelled"
+SUMMARY_ENTRIES: Final = 6
 
 
 @contextmanager
@@ -62,6 +65,11 @@ def virtual_idle_times(loop: VirtualLoop) -> Iterator[None]:
     clock = SimpleNamespace(monotonic=lambda: loop.time() + next(readings) * 1e-9)
     with patch.object(calls, "time", clock), patch.object(idle_workers, "time", clock):
         yield
+
+
+def short_logs() -> AbstractContextManager[object]:
+    """Have the leader compact a call log after a few calls."""
+    return patch.object(kept_calls, "SUMMARY_ENTRIES", SUMMARY_ENTRIES)
 
 
 class _Dropped(Exception):
@@ -241,6 +249,7 @@ class Calls:
             raise Violation("lost call", f"{job.id} has acknowledged {sorted(job.keys)}, and has outcomes {positions}")
         if large := [record.name for record in self._records(job) if record.has_chunks and "." not in record.name]:
             raise Violation("large entry", f"a new leader would read {large[0]} of {job.id} from the store")
+        self._servers.probes["call log compacted"] += any(".from-" in record.name for record in self._records(job))
         self._servers.probes["call finished"] += len(job.keys)
 
     # --- workers ---------------------------------------------------------------------------------------------------

@@ -20,7 +20,7 @@ from orch.sim.cluster.memory import shared_memory
 from orch.sim.cluster.run import HEAL_SECONDS, MOST_CALLBACKS
 from orch.sim.cluster.world import _memory_disk
 from orch.sim.loop import Endless
-from orch.sim.run_data.calls import Calls, virtual_idle_times
+from orch.sim.run_data.calls import Calls, short_logs, virtual_idle_times
 from orch.sim.run_data.checkers import Checkers
 from orch.sim.run_data.client import Client
 from orch.sim.run_data.faults import Nemesis
@@ -49,6 +49,7 @@ def simulate_run_data(options: RunDataOptions, story: Story | None) -> dict[str,
         stack.enter_context(servers.bad_io.installed())
         stack.enter_context(servers.members.installed())
         stack.enter_context(virtual_idle_times(servers.loop))
+        stack.enter_context(short_logs())
         stack.enter_context(virtual_rounds(servers.loop))
         small = {"MIN_ROWS": options.fold_rows, "MIN_RECORD_ROWS": 1, "MAX_UNUSED_ROWS": options.fold_rows}
         stack.enter_context(patch.dict(vars(folds), small))

@@ -5,6 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from orch.core.watchers import kept_calls
 from orch.core.watchers.calls import CallQueue
 from orch.core.watchers.kept_calls import FIRST_CALL_SECONDS, KeptCalls, seconds_to_retirement
 from orch.model.allocs.alloc import Allocation
@@ -105,8 +106,9 @@ def test_a_submission_needs_its_arguments_until_all_its_calls_have_outcomes():
     batch = LogEntry(submission=Submission(key="second", count=3))
     entries = [CALL, batch, LogEntry(outcomes=tuple(Outcome(call=call) for call in (0, 1, 3)))]
     kept = replayed(*entries)
-    first, second = ("entry 1", "first", range(1)), ("entry 2", "second", range(1, 4))
-    assert (kept.by_key, kept.reports) == ({"first": first, "second": second}, ["entry 3", "entry 3", "", "entry 3"])
+    first, second = kept.submissions
+    assert [(one.entry, one.calls) for one in kept.submissions] == [("entry 1", range(1)), ("entry 2", range(1, 4))]
+    assert kept.by_key == {"first": first, "second": second}
     assert kept.finished(range(-1, 5)) == [first]
     assert replayed(*entries, LogEntry(outcomes=(Outcome(call=2),))).finished([3, 2]) == [second]
 
@@ -115,3 +117,49 @@ def test_only_open_calls_without_a_claim_are_withdrawn():
     kept = replayed(LogEntry(submission=Submission(count=4)), DONE, LogEntry(worker="w", holding=(1,)))
     assert [outcome.call for outcome in kept.decide_withdrawal([3, 0, 1, 2, 2, 9]).outcomes] == [2, 3]
     assert kept.decide_withdrawal([0, 1]) is None
+
+
+def submitted(*keys):
+    return [LogEntry(submission=Submission(key=key)) for key in keys]
+
+
+def finished(*calls):
+    return LogEntry(outcomes=tuple(Outcome(call=call, is_error=call == 1) for call in calls))
+
+
+def test_a_summary_gives_the_state_that_its_entries_gave():
+    claims = [
+        LogEntry(worker="a", holding=(2, 3)),
+        LogEntry(worker="b", holding=(4,)),
+        LogEntry(worker="a", holding=(2,)),
+    ]
+    kept = replayed(*submitted(*"abcdef"), finished(0, 1), *claims, CLOSE)
+    again = replayed(kept.summary((), lambda _: True))
+    assert vars(again.queue) == vars(kept.queue)
+    assert (again.by_key, again.submissions, again.is_closed) == (kept.by_key, kept.submissions, True)
+
+
+def test_a_summary_keeps_the_submissions_with_arguments_and_the_newest_keys(monkeypatch):
+    monkeypatch.setattr(kept_calls, "REMEMBERED_KEYS", 1)
+    kept = replayed(*submitted("open", "undeleted", "old", "new"), finished(1, 2, 3))
+    summary = kept.summary((), lambda accepted: accepted.key == "undeleted").summary
+    remembered = [(accepted.key, accepted.entry) for accepted in summary.submissions]
+    assert remembered == [("open", "entry 1"), ("undeleted", "entry 2"), ("new", "")]
+
+
+@pytest.mark.parametrize(
+    ("entries", "is_due"),
+    [
+        pytest.param([*submitted("a"), finished(0)], False, id="a short log"),
+        pytest.param([*submitted("a", "b"), finished(0), finished(1)], True, id="many entries"),
+        pytest.param([LogEntry(submission=Submission(count=5)), finished(*range(5))], True, id="many outcomes"),
+        pytest.param(submitted(*"abcd"), False, id="many unfinished submissions"),
+        pytest.param([*submitted(*"abcd"), finished(0)], True, id="fewer of those"),
+    ],
+)
+def test_when_a_summary_is_due(monkeypatch, entries, is_due):
+    for name, value in {"SUMMARY_ENTRIES": 4, "SUMMARY_CALLS": 5, "MAX_SUMMARIZED": 3}.items():
+        monkeypatch.setattr(kept_calls, name, value)
+    kept = replayed(*entries)
+    assert kept.is_summary_due == is_due
+    assert not replayed(*entries, kept.summary((), lambda _: False)).is_summary_due

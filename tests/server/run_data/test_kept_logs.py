@@ -2,6 +2,7 @@
 
 import asyncio
 import pickle
+from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
 import pytest
@@ -266,6 +267,42 @@ def test_a_new_leader_knows_the_calls_their_keys_and_the_end(three):
     assert not kept.exchange(1, wait=10).result(8).should_wait
     three.elect(3)
     assert (kept.submit("c"), kept.serve(counts_only=True).succeeded) == ((), 2)
+
+
+def test_a_long_log_stays_small_and_keeps_every_outcome_and_open_call_also_for_a_new_leader(three, monkeypatch):
+    monkeypatch.setattr("orch.core.watchers.kept_calls.SUMMARY_ENTRIES", 8)
+    monkeypatch.setattr("orch.server.run_data.log_compaction.MERGED_BYTES", 3000)
+    monkeypatch.setattr("orch.server.run_data.call_arguments.BATCH_SECONDS", 0.01)
+    kept = Kept(three)
+    kept.submit("slow")
+    kept.exchange(worker="other").result()
+    cursors = {}
+    for call in range(1, 41):
+        assert kept.submit(f"key {call}") == (call,)
+        kept.exchange(call, want=0, is_error=call == 2, output=PRINTED if call == 3 else None).result()
+        page = kept.serve(cursor=cursors.get(call - 1, ""))
+        assert page.outcomes[-1].call == call and len(page.outcomes) <= 3
+        cursors[call] = page.cursor
+    wait_until(lambda: sum(".from-" not in record.name for record in kept.entries()) < 30)
+    three.elect(2)
+    page = kept.serve()
+    assert ([outcome.call for outcome in page.outcomes], page.failed, page.running) == (list(range(1, 41)), 1, (0,))
+    for call, cursor in cursors.items():
+        later = [outcome.call for outcome in kept.serve(cursor=cursor).outcomes]
+        assert set(range(call + 1, 41)) <= set(later) <= set(range(call - 1, 41))
+    assert [kept.serve(call=call).output for call in (2, 3, 4)] == [None, PRINTED, None]
+    assert (kept.submit("key 1"), kept.exchange(worker="other").result().arguments) == ((1,), b"slow")
+
+
+def test_a_submission_can_wait_for_the_outcomes(single):
+    kept = Kept(single)
+    waiting = kept.exchange(wait=10)
+    kept.await_waiting_worker()
+    with ThreadPoolExecutor(1) as thread:
+        call = {"Key": "k", "Arguments": "YQ=="}
+        response = thread.submit(single.client.put, "/v1/calls/submit", call, job="kept", wait="10s")
+        kept.exchange(*waiting.result(8).calls).result()
+        assert [outcome.get("Call", 0) for outcome in response.result(8).data["Page"]["Outcomes"]] == [0]
 
 
 def test_an_earlier_leader_shows_no_outcome_that_it_has_written_too_late(three):
