@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from orch.cli import tree
 from orch.cli.command import COMMON, load
-from orch.cli.flags import Flag
 from orch.cli.help import description, example_lines, flag_row, flag_sections, is_preformatted
 
 INTRODUCTION = """# CLI reference
 
-`orch <command> -help` prints the same text as this page.
+`orch <command> -help` prints a command's text with all of its options. This page describes a repeated option once.
 
 Flags take one dash or two, and a value as `-name value` or `-name=value`. A boolean flag takes a value only as
 `-name=false`. Everything after `--` is an argument. Each `NOMAD_` variable of the general options also has an `ORCH_`
@@ -22,6 +22,13 @@ unknown top-level command exits 127.
 Control characters in names, tags and events are printed as escapes such as `\\x1b`. Task logs, `alloc fs` contents and
 exec sessions are passed through unchanged. Documents and values (`-t`, `var get -item`, `job inspect -hcl`) are exact
 when piped, and escaped on a terminal."""
+SHARED_FROM = 6
+"""An option is described under "Shared options" if this many commands have it with the same help."""
+LIKE_RUN = ("serve", "shell")
+"""These commands take many options of `run`."""
+
+Row = tuple[str, str]
+"""An option's spelling and its help."""
 
 
 def render() -> str:
@@ -34,13 +41,19 @@ def _sections() -> Iterator[str]:
     yield INTRODUCTION
     yield _table(("Command", "Summary"), ((_link(name), _text(tree.COMMANDS[name].line)) for name in tree.members("")))
     yield "## General options\n\nEvery command that contacts a server takes these options."
-    yield _flags(COMMON)
+    yield _options(map(flag_row, COMMON))
+    shared = _shared_rows(name for name in names if not tree.is_group(name))
+    yield "## Shared options\n\nA command takes these options if its section lists them."
+    yield _options(shared)
     for name in names:
         yield f"{'###' if ' ' in name else '##'} {name}"
         if tree.is_group(name):
             yield f"{_text(tree.COMMANDS[name].line)}."
         else:
-            yield from _command(name)
+            described = {"[Shared options](#shared-options)": shared}
+            if name in LIKE_RUN:
+                described = {f"As for {_link('run')}": _rows("run")} | described
+            yield from _command(name, described)
     yield "## Aliases"
     aliases = sorted((alias, name) for alias, name in tree.ALIASES.items() if name in names)
     yield _table(("Alias", "Command"), ((f"`{alias}`", _link(name)) for alias, name in aliases))
@@ -55,25 +68,50 @@ def _walk(group: str) -> Iterator[str]:
         yield from _walk(name)
 
 
-def _command(name: str) -> Iterator[str]:
+def _rows(name: str) -> list[Row]:
+    return [flag_row(flag) for flags in flag_sections(load(name)).values() for flag in flags]
+
+
+def _shared_rows(names: Iterable[str]) -> list[Row]:
+    """A spelling with several meanings, such as `-json`, is shared only in its most common meaning."""
+    counts = Counter(row for name in names for row in _rows(name))
+    shared: dict[str, str] = {}
+    for (spelling, text), count in counts.most_common():
+        if count >= SHARED_FROM:
+            shared.setdefault(spelling, text)
+    return sorted(shared.items())
+
+
+def _command(name: str, described: Mapping[str, Collection[Row]]) -> Iterator[str]:
+    """`described` has the options that other sections describe, by the words that refer to each section."""
     command = load(name)
     yield _code("text", f"orch {name} {command.usage}".rstrip())
     for paragraph in description(command).split("\n\n"):
         yield _code("text", paragraph) if is_preformatted(paragraph) else _text(paragraph)
     sections = flag_sections(command)
     for title, flags in sections.items():
-        if len(sections) > 1:
+        rows = [row for row in map(flag_row, flags) if not any(row in others for others in described.values())]
+        if rows and len(sections) > 1:
             yield f"{title}:"
-        yield _flags(flags)
+        if rows:
+            yield _options(rows)
+    remaining = _rows(name)
+    for reference, others in described.items():
+        if same := sorted(_spelling(row) for row in remaining if row in others):
+            yield f"{reference}: {', '.join(same)}."
+        remaining = [row for row in remaining if row not in others]
     if ignored := [f"`-{flag.name}`" for flag in command.flags if flag.is_ignored]:
         yield f"Accepted for compatibility, with a warning and no effect: {', '.join(ignored)}."
     if examples := example_lines(name, "orch"):
         yield _code("bash", "\n".join(examples))
 
 
-def _flags(flags: Iterable[Flag]) -> str:
-    rows = ((spelling.replace("|", "/"), text) for spelling, text in map(flag_row, flags))
-    return _table(("Option", "Description"), ((f"`{spelling}`", _text(text)) for spelling, text in rows))
+def _options(rows: Iterable[Row]) -> str:
+    return _table(("Option", "Description"), ((_spelling(row), _text(row[1])) for row in rows))
+
+
+def _spelling(row: Row) -> str:
+    return f"`{row[0].replace('|', '/')}`"
 
 
 def _table(head: tuple[str, str], rows: Iterable[tuple[str, str]]) -> str:

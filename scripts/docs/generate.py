@@ -76,6 +76,17 @@ def _config_rows(driver: str, fields: Mapping[str, ConfigField], prefix: str = "
         yield from _config_rows(driver, field.fields, f"{prefix}{name}.")
 
 
+def _driver_section(driver: str, fields: Mapping[str, ConfigField]) -> str:
+    """podman's section only names the keys that it shares with docker."""
+    rows = list(_config_rows(driver, fields))
+    of_docker = set(_config_rows("docker", CONFIGS["docker"])) if driver == "podman" else set()
+    own = "".join(row for row in rows if row not in of_docker)
+    section = f"## Driver {driver}\n| Key | Type | Note |\n|---|---|---|\n{own}"
+    if same := [row.split("|")[1].strip() for row in rows if row in of_docker]:
+        section += f"\nAs for [`docker`](#driver-docker): {', '.join(same)}.\n"
+    return section
+
+
 def job_page() -> str:
     parts = [
         '# Job reference\n\nGenerated from the job schema. A label follows the block\'s name, as in `group "web" {}`.\n'
@@ -97,9 +108,7 @@ def job_page() -> str:
         + "".join(f"| `{name}` | {text} |\n" for name, text in sorted(unsupported.items()))
     )
     for driver, fields in CONFIGS.items():
-        parts.append(
-            f"## Driver {driver}\n| Key | Type | Note |\n|---|---|---|\n{''.join(_config_rows(driver, fields))}"
-        )
+        parts.append(_driver_section(driver, fields))
     return "\n".join(parts)
 
 
