@@ -72,7 +72,7 @@ ruff format --check
 nice -n 19 bash -ec '
     for platform in linux darwin win32; do mypy --platform $platform --cache-dir .mypy_cache/$platform; done
     lint-imports
-    mkdocs build --strict --site-dir .venv/manual
+    python -m scripts.docs.website
 ' >.venv/static-checks.log 2>&1 &
 static_checks=$!
 trap 'kill $(jobs -pr) 2>/dev/null || true; cat .venv/static-checks.log' EXIT

@@ -27,7 +27,7 @@ jobs:
       - run: .venv/bin/python -m hatchling build --target wheel
       - name: Check that the tag names the wheel's version
         run: ls "dist/orch-${GITHUB_REF_NAME#v}-py3-none-any.whl"
-      - run: .venv/bin/mkdocs build --strict --site-dir build/site
+      - run: .venv/bin/python -m scripts.docs.website
       - uses: actions/upload-artifact@v6
         with:
           name: wheel
@@ -35,4 +35,4 @@ jobs:
       - uses: actions/upload-artifact@v6
         with:
           name: site
-          path: build/site
+          path: build/manual/site
