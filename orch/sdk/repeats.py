@@ -7,7 +7,7 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final
 
-from orch.model.errors import BadRequest, NotFound, OrchError, SystemFailure
+from orch.model.errors import BadRequest, Conflict, NotFound, OrchError, SystemFailure
 from orch.model.run_data.names import schedule_of, variable_path
 from orch.model.runs.listing import without_suffix
 from orch.model.spec.python.run_settings import RunSettings
@@ -26,6 +26,8 @@ CHANGEABLE: Final = (
     "name", "gpus", "gpu_model", "cpus", "memory", "disk", "time_limit", "constraints", "node_pool", "priority",
 )  # fmt: skip
 """The settings that only the job has. The others are also in the upload's plan."""
+NEW_SECRETS: Final = ("secrets", "env_file")
+"""The settings that give the secrets again. The shell is never read for names that only the job has."""
 _WITHOUT_END: Final = {
     "Shell": "a shell: `orch shell` opens a new one",
     "KeptWorker": "a pool of workers, which keeps no finished call: submit the calls again",
@@ -37,26 +39,58 @@ Json = dict[str, Any]
 
 def repeat(client: Client, job_id: str, changes: RunSettings) -> tuple[JobHandle, Json]:
     """Returns the new run, and its job as it was sent. Raises: OrchError, TypeError."""
-    wanted: Json = RunOptions(changes).without_upload()
+    options = RunOptions.in_current_directory(changes)
+    resources: Any = {name: value for name, value in changes.items() if name not in NEW_SECRETS}
+    wanted: Json = RunOptions(resources).without_upload()
     try:
-        versions: Any = api.get_job_versions(job_id).send(client)["Versions"]
+        versions: Any = api.get_job_versions(job_id, history=True).send(client)["Versions"]
     except NotFound:
-        raise NotFound(
-            f"job {job_id!r} was garbage-collected, with its upload and its secrets: submit the run again"
-        ) from None
+        raise NotFound(f"history no longer has the definition of job {job_id!r}: submit the run again") from None
     _check_repeatable(versions[0])
     job = _renewed(versions, changes.get("name"))
     _change(changes, wanted, into=job)
     key = job["Namespace"], job["ID"]
+    secrets = _new_secrets(versions[0], options) if changes.keys() & NEW_SECRETS else {}
     is_sent = False
     try:
-        patiently(lambda: run_data.repeat(client, key, job_id))
+        _copy(client, versions[0], key, secrets)
         is_sent = True
         return register(client, job)[0], job
     except OrchError as error:
         if not is_sent or not isinstance(error, SystemFailure):  # or the job may yet be registered
             runs.discard(client, key, "", has_secrets=bool(job["Orch"]["Run"].get("OwnsSecrets")))
         raise
+
+
+def _copy(client: Client, source: Json, job: tuple[str, str], secrets: Mapping[str, str]) -> None:
+    """Give the new job the source's upload, and the given secrets or else the source's. Raises: OrchError."""
+    try:
+        patiently(lambda: run_data.repeat(client, job, source["ID"], with_secrets=not secrets))
+    except Conflict as error:
+        if secrets or not _secret_names(source):
+            raise
+        raise Conflict(f"{error}. {_how_to_pass_secrets(source)}") from None
+    if secrets:
+        api.put_var(variable_path(job[1]), {"Items": dict(secrets)}, namespace=job[0]).send(client)
+
+
+def _secret_names(job: Json) -> list[str]:
+    values = (job["TaskGroups"][0]["Tasks"][0].get("Env") or {}).values()
+    return sorted(set(re.findall(rf"\$\{{secret\.{SECRET_BLOCK}\.([^}}]+)\}}", "\n".join(values))))
+
+
+def _how_to_pass_secrets(job: Json) -> str:
+    return f"Pass all of them again: `{shell_command('orch retry', job['ID'], secret=tuple(_secret_names(job)))}`"
+
+
+def _new_secrets(job: Json, options: RunOptions) -> dict[str, str]:
+    """New values for all of the job's secrets. Raises: BadRequest."""
+    names, given = _secret_names(job), options.variables.secrets
+    if unknown := [name for name in options.settings.get("secrets", ()) if name not in names]:
+        raise BadRequest(f"job {job['ID']!r} has no secret {unknown[0]}; its secrets: {', '.join(names) or 'none'}")
+    if missing := [name for name in names if name not in given]:
+        raise BadRequest(f"job {job['ID']!r} also has the secret {missing[0]}. {_how_to_pass_secrets(job)}")
+    return {name: given[name] for name in names}
 
 
 def _check_repeatable(job: Json) -> None:

@@ -18,10 +18,10 @@ from orch.model.jobs.state import OWN_FAILURE
 from orch.model.spec.python.run_settings import RunSettings
 from orch.sdk.jobs.pinned_inputs import submission_lines
 from orch.sdk.launch.settings.run_options import CODE
-from orch.sdk.repeats import CHANGEABLE, repeat
+from orch.sdk.repeats import CHANGEABLE, NEW_SECRETS, repeat
 from orch.sdk.script.piped_input import PipedInput
 
-_SETTINGS: Final = {name: flag for name, flag in flags_of(RunSettings).items() if name in CHANGEABLE}
+_SETTINGS: Final = {name: flag for name, flag in flags_of(RunSettings).items() if name in (*CHANGEABLE, *NEW_SECRETS)}
 
 
 @command(
@@ -34,14 +34,15 @@ _SETTINGS: Final = {name: flag for name, flag in flags_of(RunSettings).items() i
 def retry(call: Call) -> int:
     """Start a run again as a new run, with its own upload, versions of inputs and secrets.
 
-    Without an argument, this is your latest run. The options replace the run's resources, and the rest stays. The new
-    run is followed as `run` does. All items of an array run again; `job retry` runs only those that have failed.
+    Without an argument, this is your latest run. The options replace the run's resources, and the rest stays. -secret
+    and -env-file give all of its secrets new values, which a garbage-collected run needs. The new run is followed as
+    `run` does. All items of an array run again; `job retry` runs only those that have failed.
 
     Example:
       $ orch retry -memory 32GiB train
     """
     source = locate_job(call, chosen_job(call, call.args[0] if call.args else ""))
-    call.client.history = False  # history has no upload
+    call.client.history = False  # the earlier run may be in history, but the new run is not
     declared = {flag.name: flag.default for flag in run_line.FLAGS}
     call.parsed = call.parsed._replace(flags={**declared, **call.parsed.flags})
     settings = settings_of(call, _SETTINGS)

@@ -15,13 +15,14 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from orch.core.state.run_data import stored
+from orch.core.state.run_data import repeats, stored
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.workloads.job_history import histories, is_in_state
 from orch.core.watchers.results import HistoryPolicy, awaits_notice, date_of, has_archived_copy
 from orch.model.command import HistoryUpdate
 from orch.model.jobs.job_history import LOSS_SHOWN, HistoryKey, HistoryLoss, JobHistory
 from orch.model.options.server import HISTORY_MAX_JOBS, HISTORY_MAX_MB
+from orch.model.run_data.stored import RecordKey
 from orch.model.runs.kinds import has_result
 from orch.model.tenants.security import policy_of
 from orch.model.tenants.shares import eviction_order
@@ -95,6 +96,14 @@ def making_room(state: Snapshot, policy: HistoryPolicy, namespace: str, size: in
     limits = _limits(state, policy, (row for row in histories(state).values() if row.namespace == namespace))
     movable = limits.movable(now)
     return _update(dict.fromkeys(_over(movable, _total(movable) - size), QUOTA), {}, limits.rows, policy, now)
+
+
+def expired_uploads(state: Snapshot, policy: HistoryPolicy, now: int) -> Iterator[RecordKey]:
+    """What history has kept to repeat runs. It is no result, so it ends at the date even if there is room."""
+    for row in histories(state).values():
+        is_due = row.output_bytes and not row.is_kept and row.updated_at + policy.output_retention <= now
+        if is_due and not is_in_state(state, row.key):
+            yield from (record.key for record in repeats.starting_records(state, row.key))
 
 
 def expiring(state: Snapshot, policy: HistoryPolicy, now: int) -> list[JobHistory]:

@@ -38,9 +38,13 @@ def resume(client: Client, job: JobKey, earlier_job_id: str, generation: str = "
     client.request("PUT", "/v1/run-data/resume", None, {"namespace": job[0] or None, "job": job[1], **source})
 
 
-def repeat(client: Client, job: JobKey, earlier_job_id: str) -> None:
-    """Give a job that is not registered yet the upload and the secrets of another run. Raises: NotFound."""
-    client.request("PUT", "/v1/run-data/repeat", None, {"namespace": job[0], "job": job[1], "source": earlier_job_id})
+def repeat(client: Client, job: JobKey, earlier_job_id: str, *, with_secrets: bool = True) -> None:
+    """Give a job that is not registered yet the upload and the secrets of another run.
+
+    Raises: NotFound if the upload is gone, Conflict if the secrets are.
+    """
+    params = {"namespace": job[0], "job": job[1], "source": earlier_job_id, "secrets": with_secrets}
+    client.request("PUT", "/v1/run-data/repeat", None, params)
 
 
 @final

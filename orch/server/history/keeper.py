@@ -21,7 +21,7 @@ from orch.core.run_data.rules import MAX_DELETIONS
 from orch.core.state.run_data import stored
 from orch.core.state.workloads import job_history as index
 from orch.core.state.workloads.outcome import shown_outcome
-from orch.core.watchers.history import is_full, making_room, trim
+from orch.core.watchers.history import expired_uploads, is_full, making_room, trim
 from orch.model.allocs.alloc import RUNNING, Allocation
 from orch.model.command import Event, HistoryUpdate
 from orch.model.encoding.codec import pack
@@ -238,6 +238,10 @@ class HistoryKeeper:
         stays_low = is_low and self._was_low  # the store first deletes what nothing needs
         self._was_low = is_low
         doubt = max(self._backend.clock.now() - self._backend.clock.deletion_time(), 0)
+
+        state = self._backend.state()
+        if keys := tuple(islice(expired_uploads(state, self._pieces.policy, now - doubt), MAX_DELETIONS)):
+            await self._backend.replica.propose(DataSweep(decided_index=state.index, records=keys))
 
         def decide(*, is_low: bool) -> HistoryUpdate:
             return trim(self._backend.state(), self._pieces.policy, now=now, cached=cached, is_low=is_low, doubt=doubt)

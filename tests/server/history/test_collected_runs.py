@@ -47,7 +47,7 @@ def test_a_collected_map_keeps_its_results_until_its_date(tmp_path, short_rounds
         assert (job.progress().succeeded, job.progress().failed) == (4, 1)
         key = world.row(job.id).key
         names = world.cluster.read(lambda state: [one.name for one in state.data_records(key)])
-        assert not any(name.startswith(("calls-", "input", "part-")) for name in names)
+        assert not any(name.startswith(("calls-", "part-")) for name in names)
         expiry = world.client.get("/v1/history/expiry", job=job.id).data
         assert expiry["Time"] == world.row(job.id).updated_at + 7 * DAY
         assert "results" in expiry["Stored"] and not expiry.get("Gone")

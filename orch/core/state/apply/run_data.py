@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from orch.core.state.apply import segments
 from orch.core.state.apply.multiregion import overflow_of
 from orch.core.state.rows.tables import Tables
-from orch.core.state.run_data import stored
+from orch.core.state.run_data import repeats, stored
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.snapshots.undone_exits import is_undone_exit, undone_exits
 from orch.core.state.snapshots.undone_logs import undone_logs
@@ -271,6 +271,7 @@ def _end_job(job: Job, view: Snapshot, *, is_purged: bool, into: Tables) -> None
     is_kept = not is_purged and row is not None and row.output_bytes > 0
     newest = {record.key for record in stored.lasting_records(view, owner)}
     newest.update(record.key for record in stored.lasting_blobs(view, owner))
+    newest.update(record.key for record in view.rule(repeats.lasting_start)(view, job))
     if is_array(job):
         newest.update(record.key for record in view.data_records(owner) if holds_items(record.name))
     may_return = overflow_of(view, owner[0], owner[1]) is not None  # this region accepted an offer, and revoked it
