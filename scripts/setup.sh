@@ -177,6 +177,7 @@ iptables iptables
 /bin/busybox busybox-static
 git git
 ssh openssh-client
+rsync rsync
 curl curl
 jq jq
 podman podman

@@ -132,7 +132,7 @@ def _is_local(address: str) -> bool:
     return False
 
 
-async def _only_upgrade(request: aiohttp.ClientRequest, handler: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
+async def only_upgrade(request: aiohttp.ClientRequest, handler: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
     """Keep the text of a rejection, and follow no redirect: that would take the token to another host."""
     response = await handler(request)
     if response.status != 101:
@@ -150,7 +150,7 @@ class _Relay:
     async def serve(self, listener: socket.socket, stop: asyncio.Event) -> None:
         client = self._client
         connector = connector_of(client)
-        async with aiohttp.ClientSession(client.origin, connector=connector, middlewares=(_only_upgrade,)) as session:
+        async with aiohttp.ClientSession(client.origin, connector=connector, middlewares=(only_upgrade,)) as session:
 
             def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
                 task = asyncio.create_task(self._connect(session, reader, writer))

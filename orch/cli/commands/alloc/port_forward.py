@@ -43,13 +43,14 @@ def port_forward(call: Call) -> None:
                 raise Failure(f'"{word}" is not LABEL or LOCAL_PORT:LABEL; the target is a label, never an address')
             forwarding = forward(call.client, alloc, label, int(local) if local else None, _reporter(call, label))
             call.say(f"Forwarding {stack.enter_context(forwarding)} to port {label} of {alloc['Name']}")
-        status = _until_end(call, alloc["ID"])
+        status = wait_for_end(call, alloc["ID"])
         if status != "complete":
             raise Failure(f"The allocation is {status}")
         call.warn("The allocation is complete")
 
 
-def _until_end(call: Call, alloc_id: str) -> str:
+def wait_for_end(call: Call, alloc_id: str) -> str:
+    """The status with which the allocation ends. Raises: OrchError."""
     index = 0
     while True:
         try:
