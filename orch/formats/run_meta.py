@@ -31,6 +31,7 @@ from orch.model.jobs.run import (
 )
 from orch.model.run_data.data_refs import tasks_of
 from orch.model.run_data.stored import RELEASE
+from orch.model.runs.holding import keep_on_failure
 from orch.model.runs.kinds import starts_run_program
 from orch.model.values import MILLISECOND, NIL_MAP, FrozenMap
 
@@ -91,6 +92,8 @@ def at_level(job: Job, level: int) -> Job:
         return _without_keys(job)
     if job.run is not None and len(job.run.given_kinds) != 1:
         return job  # for validation to reject
+    if keep_on_failure(job):
+        return job  # no key says that, so the level gate rejects the job
     meta = _with_keys(job.meta, job.orch or _NO_OPTIONS)
     described = run_in(meta, job.type)
     if job.run is not None and described is None:

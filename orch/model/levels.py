@@ -34,8 +34,11 @@ ADDED: Final[frozenset[str]] = frozenset(
         "ClusterIdentity.tls_index",
         "DataVersionCreate.follows",
         "DesiredTransition.completes_job",
+        "DesiredTransition.hold",
+        "DesiredTransition.hold_time",
         "DesiredTransition.job_exit_code",
         "DesiredTransition.job_failure",
+        "DesiredTransition.time_limit",
         "Evaluation.wanted_workers",
         "Job.owner_accessor",
         "Job.parent_runs",
@@ -45,6 +48,7 @@ ADDED: Final[frozenset[str]] = frozenset(
         "JobOptions.rerun",
         "Notification.cause",
         "TaskState.exception",
+        "TaskState.held_since",
     }
 )
 """What the newest level adds to the level before: commands as `Class`, and stored fields as `Class.attribute`."""

@@ -80,6 +80,8 @@ class Operations:
         runner = self._runtime.runner(alloc_id)
         if runner.alloc.is_server_terminal or runner.is_finished:
             raise OrchError("the allocation has stopped, so its tasks cannot restart")
+        if runner.state.is_held:
+            raise OrchError("the run has failed and is only held, so it cannot restart: see `orch retry`")
         if task and task not in runner.tasks:
             raise OrchError(f'the allocation has no task "{task}"')
         runner.control.restart(task, everything=all_tasks)

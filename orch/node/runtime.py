@@ -421,7 +421,7 @@ class NodeRuntime:
         origin: str = "start",
         follow: bool = False,
     ) -> Iterator[Piece]:
-        """A task's output in chunks; with `follow` until the task is dead.
+        """A task's output in chunks; with `follow` until the task is dead or held.
 
         Without output an empty chunk comes every few ms, so that the caller can stop. Raises: NotFound, UserError.
         """
@@ -433,7 +433,7 @@ class NodeRuntime:
             offset=offset,
             origin="end" if origin == "end" else "start",
             follow=follow,
-            is_over=lambda: runner.state.is_dead(task),
+            is_over=lambda: runner.state.is_dead(task) or runner.state.is_held,
         )
 
     allocs = reports

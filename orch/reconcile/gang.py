@@ -80,7 +80,7 @@ def reconcile_gang(view: ClusterReconcileInput, job: Job) -> GangResult:
         if updated is not None:
             return GangResult(changes=merged(_continued(view, job, members, updated)))
     present = AllocSet([alloc for alloc in view.allocs if not alloc.is_client_terminal])
-    lost = present.where(lambda alloc: _is_lost(alloc, view))
+    lost = present.where(lambda alloc: is_lost(alloc, view))
     has_lost = has_lost_member(members) or bool(AllocSet(members) & lost.ids)
     following = _next_attempt(members if is_current else (), job, view.now, has_lost=has_lost)
     if following is not None and members and is_current:
@@ -143,7 +143,8 @@ def stop_members(running: AllocSet, lost: AllocSet, because: str, *, into: Chang
     into.stop(running, because=because)
 
 
-def _is_lost(alloc: Allocation, view: ClusterReconcileInput) -> bool:
+def is_lost(alloc: Allocation, view: ClusterReconcileInput) -> bool:
+    """Whether the allocation's node is down, disconnected or gone."""
     return alloc.node_id in view.tainted and is_unreachable(view.tainted[alloc.node_id])
 
 
@@ -156,7 +157,7 @@ def _break(member: Allocation, view: ClusterReconcileInput) -> str:
     if member.is_server_terminal:
         return member.desired_description or stop_description(member, "was stopped")
     what = reported_break(member)
-    if member.client_status == LOST or (not member.is_client_terminal and _is_lost(member, view)):
+    if member.client_status == LOST or (not member.is_client_terminal and is_lost(member, view)):
         what = "lost its node"
     elif is_asked_to_move(member) and not member.is_client_terminal:
         what = moves_because(member) or ("is on a draining node" if member.node_id in view.tainted else "was stopped")

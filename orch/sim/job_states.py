@@ -15,6 +15,7 @@ from orch.model.allocs.alloc import COMPLETE, PENDING, RUN, RUNNING, UNKNOWN, Al
 from orch.model.command import Event
 from orch.model.jobs.job import BATCH, DEAD, SERVICE, SYSBATCH, SYSTEM, Job
 from orch.model.jobs.state import Goal, Reach, State
+from orch.model.runs.holding import is_detached_shell, keep_on_failure
 from orch.model.runs.kinds import has_calls, has_items
 from orch.model.scheduling import deployment as deployments
 from orch.model.scheduling.deployment import Deployment
@@ -43,6 +44,8 @@ class JobStates:
         """The states that each type of job has been in."""
         self._successes: set[str] = set()
         """The allocations whose tasks have finished their work before anything stopped them."""
+        self._holds: set[str] = set()
+        """The allocations that have reported a hold before anything stopped them."""
         self._ends: dict[int, _End] = {}
         """By the job's create index."""
         self._ends_by_items: dict[int, State] = {}
@@ -57,6 +60,8 @@ class JobStates:
             record = event.payload
             if isinstance(record, Allocation) and _has_just_succeeded(event.previous, record):
                 self._successes.add(record.id)
+            if isinstance(record, Allocation) and _is_just_held(event.previous, record):
+                self._holds.add(record.id)
             if isinstance(record, Job):
                 touched[record.namespace, record.id] = None
             elif isinstance(record, Allocation | Evaluation | Deployment):
@@ -82,6 +87,8 @@ class JobStates:
     def _expected(self, job: Job, allocs: Sequence[Allocation], state: Snapshot) -> set[State]:
         if not job.stop:
             self._started[job.create_index] = job
+        if held := self._held_state(job, allocs):
+            return held
         if job.type in (BATCH, SYSBATCH) and not job.is_template and (job.stop or job.status == DEAD):
             return self._end_of_batch(job, allocs)
         self._ends.pop(job.create_index, None)
@@ -94,6 +101,19 @@ class JobStates:
         if job.is_parameterized:
             return {State.PARAMETERIZED}
         return _unfinished(job, allocs, state)
+
+    def _held_state(self, job: Job, allocs: Sequence[Allocation]) -> set[State]:
+        """Empty unless each allocation of the last attempt has been held or has succeeded."""
+        started = self._started.get(job.create_index, job)
+        own = [alloc for alloc in allocs if alloc.job_version == started.version and keep_on_failure(job)]
+        newest = max((alloc.create_index for alloc in own), default=0)
+        unsuccessful = [alloc for alloc in own if alloc.create_index == newest and alloc.id not in self._successes]
+        if not unsuccessful or any(alloc.id not in self._holds for alloc in unsuccessful):
+            return set()
+        if not job.stop and all(map(_is_live, unsuccessful)):
+            return {State.HELD}
+        self._ends[job.create_index] = _End(State.FAILED, frozenset(alloc.id for alloc in own))
+        return {State.FAILED}
 
     def _end_of_batch(self, job: Job, allocs: Sequence[Allocation]) -> set[State]:
         started = self._started.get(job.create_index, job)
@@ -138,6 +158,10 @@ def _has_just_succeeded(before: Allocation | None, alloc: Allocation) -> bool:
     return not any(event.type.startswith("Kill") for task in alloc.task_states.values() for event in task.events)
 
 
+def _is_just_held(before: Allocation | None, alloc: Allocation) -> bool:
+    return before is not None and _is_live(before) and any(task.held_since for task in alloc.task_states.values())
+
+
 def _is_live(alloc: Allocation) -> bool:
     return alloc.desired_status == RUN and alloc.client_status in (PENDING, RUNNING, UNKNOWN)
 
@@ -171,6 +195,8 @@ def _unfinished(job: Job, allocs: Sequence[Allocation], state: Snapshot) -> set[
         return _without_allocations(job, state, is_short=is_short)
     if is_short and not has_calls(job):
         return loops | {_waiting(job, state)}
+    if RUNNING in statuses and is_detached_shell(job):
+        return loops | {State.HELD}
     return loops | (_rollout(job, state) or {State.RUNNING if RUNNING in statuses else State.STARTING})
 
 
@@ -241,6 +267,9 @@ def _contradiction(shown: JobState, job: Job, allocs: Sequence[Allocation]) -> s
         return "has no cause"
     if (shown.state is State.SUCCEEDED) != (shown.exit_code == 0):
         return f"has the exit code {shown.exit_code}"
+    if shown.state is State.HELD and not is_detached_shell(job):
+        is_told = shown.cause and shown.exit_code and shown.is_finished and complete is Reach.IMPOSSIBLE
+        return "" if is_told else "does not show its failure"
     if shown.is_finished and any(alloc.client_status in (PENDING, RUNNING) for alloc in allocs):
         return "is finished while a task may run"
     if job.type not in (BATCH, SYSBATCH) or job.is_template:

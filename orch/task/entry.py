@@ -67,6 +67,8 @@ def _start_run(local: str) -> int:
     importlib.import_module(f"{PACKAGE}.entering").begin(names or ())
     restore_arguments(into=plan.get("command") or plan.get("script"))
     restore_arguments(SECRET_REQUIREMENTS, into=plan.get("pip"))
+    if "ORCH_HOLD" in os.environ:  # `holding.HOLD_VARIABLE`, which other runs need not import
+        return int(importlib.import_module(f"{PACKAGE}.holding").hold(plan, local))
     return int(importlib.import_module(f"{PACKAGE}.launch").start_upload(plan, local))
 
 

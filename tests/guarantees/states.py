@@ -10,10 +10,15 @@ from functools import partial
 from random import Random
 from typing import Any
 
-from orch.model.allocs.alloc import COMPLETE, FAILED, DesiredTransition
+from msgspec.structs import replace
+
+from orch.core.watchers import clients
+from orch.model.allocs.alloc import COMPLETE, FAILED, RUNNING, Allocation, DesiredTransition, TaskEvent, TaskState
 from orch.model.command import AllocUpdateDesiredTransition
 from orch.model.errors import OrchError
+from orch.model.runs.holding import keep_on_failure
 from orch.model.runs.kinds import has_items
+from orch.model.values import HOUR
 from orch.sim.checkers import Violation
 from orch.sim.job_states import JobStates
 from tests.support import run_blocks
@@ -22,6 +27,8 @@ from tests.support.checker.scopes import JOB, SCOPES, Scope
 from tests.support.checker.world import World
 
 STEPS = 25
+HELD = {"Run": {"Script": {"KeepOnFailure": HOUR}}}
+DETACHED = {"Run": {"Shell": {"Detached": True}}}
 
 
 @dataclass(frozen=True)
@@ -43,6 +50,11 @@ KINDS = {
     "kept worker": KindScope(kind="batch", count=1, attempts=0, fields={"Orch": run_blocks.kept_worker()}),
     "periodic": KindScope(kind="batch", attempts=0, fields={"Periodic": {"Enabled": True, "Spec": "@daily"}}),
     "parameterized": KindScope(kind="batch", attempts=0, fields={"ParameterizedJob": {}}),
+    "held script": KindScope(kind="batch", count=1, attempts=0, stops_slowly=True, fields={"Orch": HELD}),
+    "held gang": KindScope(
+        kind="batch", count=2, attempts=0, stops_slowly=True, fields={"Orch": HELD | {"Gang": True}}
+    ),
+    "detached shell": KindScope(kind="batch", count=1, attempts=0, fields={"Orch": DETACHED}),
 }
 
 
@@ -51,6 +63,8 @@ class StateWorld(World):
 
     def __init__(self, scope):
         self.states = JobStates()
+        self.held = {}
+        """The task state of each allocation that its node has held."""
         super().__init__(scope)
 
     def _check_write(self, events):
@@ -62,6 +76,26 @@ class StateWorld(World):
         if has_items(job) and (status, event) == (COMPLETE, "Terminated"):
             self.finish_items(alloc)
         super().end(alloc, status, event=event)
+
+    def hold(self, alloc):
+        """The program exits with code 3, or for its gang's hold, and the node holds the task."""
+        events = (TaskEvent(type="Killing"), TaskEvent(type="Terminated", exit_code=3), TaskEvent(type="Held"))
+        has_failed = not alloc.desired_transition.hold
+        self.held[alloc.id] = TaskState(
+            state="running", failed=has_failed, started_at=1, held_since=self.now, events=events[has_failed:]
+        )
+        self.report(alloc, RUNNING)
+
+    def report(self, alloc, status, **details):
+        """Whatever ends a hold, the node keeps the task's failure."""
+        task = self.held.get(alloc.id)
+        if task is None:
+            super().report(alloc, status, **details)
+            return
+        if status != RUNNING:
+            status, task = FAILED if task.failed else COMPLETE, replace(task, state="dead", finished_at=self.now)
+        update = Allocation(id=alloc.id, node_id=alloc.node_id, client_status=status, task_states={"t": task})
+        self.write(clients.update_allocs(self.state, alloc.node_id, (update,), now=self.now, ids=self.ids))
 
     def finish_items(self, worker, failure=None):
         if not any(
@@ -80,6 +114,8 @@ def more_actions(world):
     if job.type in ("batch", "sysbatch") and not job.is_template:
         dependant = Scope(kind="batch", cpu=100).job("good", 1) | {"ID": "next", "Orch": {"After": [JOB]}}
         yield "add a dependant", partial(world.ask, "job.register", Job=dependant)
+    if keep_on_failure(job):
+        yield "extend", partial(world.ask, "job.extend", JobID=JOB, Duration=HOUR)
     for alloc in world.state.allocs():
         if alloc.id not in world.processes or alloc.node_id in world.unreachable:
             continue
@@ -89,11 +125,13 @@ def more_actions(world):
         elif has_items(job):
             yield "last item succeeds", partial(world.finish_items, alloc)
             yield "last item fails", partial(world.finish_items, alloc, "1 of 10 items has failed")
+        elif keep_on_failure(job) and alloc.id not in world.held:
+            yield f"hold {alloc.name}", partial(world.hold, alloc)
 
 
-def walk(seed):
+def walk(seed, kind=""):
     """The world after the walk. Raises: Violation, which names the actions."""
-    rng, kind = Random(seed), list(KINDS)[seed % len(KINDS)]
+    rng, kind = Random(seed), kind or list(KINDS)[seed % len(KINDS)]
     taken = []
     try:
         world = play(StateWorld(KINDS[kind]), *KINDS[kind].start)
@@ -102,6 +140,7 @@ def walk(seed):
             names = [*own, *dict(actions(world))]
             # Each submission restarts the job, so ends would be rare without the weights.
             weights = [0.2 if name.startswith(("submit", "scale", "edit", "both")) else 1 for name in names]
+            weights = [8 if name.startswith("hold") else weight for name, weight in zip(names, weights, strict=True)]
             taken += rng.choices(names, weights)
             try:
                 if taken[-1] in own:
@@ -118,9 +157,9 @@ def walk(seed):
     return world
 
 
-def violation_of(seed):
+def violation_of(seed, kind=""):
     try:
-        walk(seed)
+        walk(seed, kind)
     except Violation as violation:
         return str(violation)
     return ""

@@ -46,9 +46,11 @@ def test_garbage_collection_keeps_the_success_of_a_map_that_was_also_stopped():
     assert outcome.shown_outcome(world.state, world.job).status == "complete"
 
 
-@pytest.mark.parametrize("seed", [805088328, 805088420, 805088510])
-def test_a_failure_counts_beside_another_allocation_of_its_plan_and_slot(seed):
-    assert violation_of(seed) == ""
+@pytest.mark.parametrize(
+    ("seed", "kind"), [(805088328, "three-slots"), (805088420, "three-slots"), (805088510, "two-groups")]
+)
+def test_a_failure_counts_beside_another_allocation_of_its_plan_and_slot(seed, kind):
+    assert violation_of(seed, kind) == ""
 
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)

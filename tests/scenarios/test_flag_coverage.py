@@ -189,6 +189,7 @@ NAMED: Final = {
         "retry -detach -name -gpus -gpu-model -cpus -memory -disk -time-limit -constraint -node-pool -priority"
     ),
     "cli/runs/test_repeats.py::test_each_launch_has_the_newest_release_and_the_newest_input": "run -cron -time-zone",
+    "sdk/test_holds.py::test_a_failed_run_is_entered_extended_and_released": "run -keep-on-failure",
     "cli/runs/test_repeats.py::test_a_member_hears_only_of_their_own_runs": "webhook apply -mine, webhook delete -mine",
     "serving/test_settings.py::test_the_flags_of_runs_reach_the_job": (
         "serve -node-pool -priority -meta -notify -after -disk -cpus -memory -gpu-model -tpus -fpgas -rdma -image "

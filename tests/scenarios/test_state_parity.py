@@ -31,6 +31,7 @@ CAUSES = {
     State.DEGRADED: "1 allocation(s) cannot be placed",
     State.CRASH_LOOP: "restarted 2 times; exited with code 2",
     State.FAILED: "exited with code 3",
+    State.HELD: "exited with code 4",
 }
 """A part of the cause. The other states have no cause."""
 EVENTS = {
@@ -91,6 +92,7 @@ def make_jobs(world, directory):
     settings = {"cluster": orch.Cluster(world.client), "working_dir": directory, "memory": 128, "cpu": 50}
     kept = orch.function(keep_warm="10m", **settings)(lambda: 1)
     jobs[State.IDLE] = kept.submit()
+    jobs[State.HELD] = orch.run_command("sh", "-c", "exit 4", keep_on_failure="10m", **settings)
 
     for state in (State.NEEDS_PROMOTION, State.DEGRADED, State.STOPPED):
         await_state(jobs[state], State.RUNNING)

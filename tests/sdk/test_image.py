@@ -101,6 +101,18 @@ def test_image_without_python_or_pip_is_reported(remote):
         remote(abs).options(pip=["anything"]).submit(1).result(TIMEOUT)
 
 
+def test_a_failed_run_in_an_image_is_held(running, tmp_path):
+    write(tmp_path, {"fail.py": "import os; print(os.environ['NOMAD_JOB_ID']); raise SystemExit(3)"})
+    done = cli(running, tmp_path, "run", f"-image={PYTHON_IMAGE}", "-keep-on-failure=10m", "fail.py", stdin="")
+    job = running.cluster.job(done.stdout.strip())
+    probe = "import os; open('seen', 'w').write(str(os.path.exists('/.dockerenv')))"
+    entered = cli(running, tmp_path, "exec", job.id, "python", "-c", probe, stdin="")
+    job.stop()
+    assert (done.returncode, entered.returncode) == (3, 0), done.stderr + entered.stderr
+    assert [path.read_text() for path in job.download(tmp_path / "out")] == ["True"]
+    assert job.state()["ExitCode"] == 3
+
+
 def test_a_run_outside_a_team_admits_no_connection(running, tmp_path):
     program = """
         import socket

@@ -259,7 +259,7 @@ def _explain_failure(call: Call, job: JobHandle, problem: str) -> int:
     state = next(state for state in job._watch("complete", math.inf, time.monotonic()) if state["IsFinished"])
     if state["Reason"] == Reason.OOM:
         call.warn(f"The run needs more than its {call.text('memory') or 'default'} memory: raise -memory")
-    if state["State"] in (State.FAILED, State.STOPPED):
+    if state["State"] in (State.FAILED, State.STOPPED, State.HELD):
         report_end(call, state)
     else:  # the wait has failed, as when a later version has replaced the run
         call.warn(problem)

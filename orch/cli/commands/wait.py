@@ -36,7 +36,7 @@ def wait(call: Call) -> int:
 
     The exit code is that of the first named run that has not succeeded: the program's code, 124 at the run's time
     limit, or 125 for any other end. A failure of this command, such as its -timeout, also gives 125. A pattern stands
-    for all of your jobs that match. Ctrl-C ends only the wait.
+    for all of your jobs that match. A held run has ended with its failure. Ctrl-C ends only the wait.
     """
     seconds, began = _timeout_of(call), time.monotonic()
     jobs = {job.id: job for word in call.args or ("",) for job in _named(call, word)}

@@ -51,7 +51,9 @@ def flags_of(settings: type, kind: RunKind = "script") -> dict[str, tuple[Flag, 
 _SETTINGS: Final = flags_of(ProgramSettings)
 RDMA: Final = Flag("rdma", "Give each node's task the InfiniBand adapters.", section="Several nodes")
 ARRAY_FLAGS: Final = tuple(_SETTINGS[name][0] for name in ArraySettings.__annotations__)
-PROGRAM_FLAGS: Final = tuple(_SETTINGS[name][0] for name in ("root", "cron", "time_zone", "slurm_ignore"))
+PROGRAM_FLAGS: Final = tuple(
+    _SETTINGS[name][0] for name in ("root", "keep_on_failure", "cron", "time_zone", "slurm_ignore")
+)
 
 
 def common_flags(kind: RunKind) -> tuple[Flag, ...]:

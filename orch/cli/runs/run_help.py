@@ -25,6 +25,7 @@ Results    -output PATH    download this file or directory at the end
 Scale      -nodes 2        run on several nodes   -array 0-99  once per index
 Defaults   -profile NAME   choose a profile of [tool.orch] in pyproject.toml
 Control    -detach         print the run's ID and exit   -name NAME  -retries N
+Debug      -keep-on-failure 30m   hold a failed run, so that you can enter it
 Schedule   -cron '0 2 * * *' -name nightly
 
 `{program} run -help` describes all flags, also those for job files.

@@ -27,7 +27,8 @@ def _stays(snapshot: Snapshot, alloc: Allocation, priority: int, at: int) -> boo
     if job is None or job.priority < priority or alloc.is_server_terminal:
         return False
     group = job.group(alloc.task_group) if at else None
-    return group is None or not group.max_run_duration or alloc.create_time + group.max_run_duration > at
+    limit = 0 if group is None else alloc.extended_limit(group.max_run_duration)
+    return not limit or alloc.create_time + limit > at
 
 
 def _free_devices(node: Node, allocs: list[Allocation]) -> int:

@@ -12,12 +12,13 @@ from orch.core.job_state.releases import release_state
 from orch.core.job_state.tally import Tally, is_sleeping
 from orch.core.scheduling.explanation.parent_holds import held_by_parents
 from orch.core.state.snapshot import Snapshot
-from orch.core.state.workloads.outcome import Outcome, cause_of_outcome, shown_outcome
+from orch.core.state.workloads.outcome import Outcome, cause_of_outcome, held_allocs, shown_outcome
 from orch.model.allocs.alloc import PENDING, RUNNING, UNKNOWN, Allocation
 from orch.model.allocs.termination import Reason
 from orch.model.jobs.job import BATCH, DEAD, SYSBATCH, Job
 from orch.model.jobs.state import OF_OUTCOME, OWN_FAILURE, State, Verdict
 from orch.model.runs import stalls
+from orch.model.runs.holding import has_ended, is_detached_shell
 from orch.model.runs.kinds import has_calls
 from orch.model.scheduling import deployment as deployments
 from orch.model.scheduling.deployment import Deployment
@@ -47,6 +48,11 @@ class Condition(NamedTuple):
     missing: int
 
     @property
+    def is_held_failure(self) -> bool:
+        """Whether the job has failed, and its allocations can still be entered."""
+        return self.state is State.HELD and self.outcome is not None
+
+    @property
     def exit_code(self) -> int | None:
         """What `orch run` and `orch wait` exit with; None until the job has an outcome."""
         if self.outcome is None:
@@ -63,7 +69,7 @@ def condition_of(view: Snapshot, job: Job, tally: Tally) -> Condition:
     deployment = view.latest_deployment(job.namespace, job.id)
     if deployment is not None and deployment.job_create_index != job.create_index:
         deployment = None
-    outcome = shown_outcome(view, job) if job.status == DEAD or job.stop else None
+    outcome = shown_outcome(view, job) if has_ended(job) or job.stop else None
     if outcome is not None and outcome.reason is None:
         outcome = None
     found = Condition(job, State.UNKNOWN, tally, unplaced, deployment, outcome, 0 if is_queued_work else unplaced)
@@ -71,10 +77,10 @@ def condition_of(view: Snapshot, job: Job, tally: Tally) -> Condition:
 
 
 def _state_without_work(view: Snapshot, found: Condition) -> State | None:
-    """The state of a job that wants no allocation now."""
+    """The state of a job that wants no further allocation now."""
     job = found.job
     if found.outcome is not None:
-        return OF_OUTCOME[found.outcome.status]
+        return State.HELD if _is_hold_intact(view, job) else OF_OUTCOME[found.outcome.status]
     if job.is_periodic:
         return State.PERIODIC
     if job.is_parameterized:
@@ -85,6 +91,12 @@ def _state_without_work(view: Snapshot, found: Condition) -> State | None:
         return None if any(group.count for group in job.task_groups) else State.SCALED_TO_ZERO
     release = release_state(view, job)
     return State.FAILED if release.verdict is Verdict.FAILED and release.serving_version is None else State.SLEEPING
+
+
+def _is_hold_intact(view: Snapshot, job: Job) -> bool:
+    """Whether the job has failed into a hold, which nothing has begun to end."""
+    held = [] if job.stop else [alloc for alloc in held_allocs(view, job) if alloc.held_since]
+    return bool(held) and not any(alloc.is_terminal for alloc in held)
 
 
 def _state_of_work(view: Snapshot, found: Condition) -> State:
@@ -106,6 +118,8 @@ def _state_of_work(view: Snapshot, found: Condition) -> State:
         return State.NEEDS_PROMOTION if _needs_promotion(deployment) else State.DEPLOYING
     if deployment is not None and deployment.status == deployments.FAILED and deployment.job_version == job.version:
         return State.DEPLOYMENT_FAILED
+    if counts[RUNNING] and is_detached_shell(job):
+        return State.HELD
     if counts[RUNNING] or counts[PENDING]:
         return State.RUNNING if counts[RUNNING] else State.STARTING
     if job.status == DEAD:  # a service whose allocations are gone

@@ -16,6 +16,7 @@ from orch.model.allocs.alloc import Allocation
 from orch.model.jobs.job import BATCH, DEAD, SERVICE, SYSBATCH, SYSTEM
 from orch.model.jobs.state import Goal, Reach, State
 from orch.model.record import Record
+from orch.model.runs.holding import has_failed_into_hold
 from orch.model.runs.kinds import has_calls, has_items
 from orch.model.scheduling import deployment as deployments
 from orch.model.scheduling import evaluation as evaluations
@@ -77,7 +78,9 @@ class Goals:
 
     @property
     def is_finished(self) -> bool:
-        """Whether nothing runs, and nothing more will be placed."""
+        """Whether no program of the job runs, and nothing more will be placed."""
+        if self._condition.is_held_failure:
+            return True
         is_wanted = self._job.status != DEAD and not self._job.stop
         return not is_wanted and all(alloc.is_client_terminal for alloc in self.allocs)
 
@@ -93,6 +96,8 @@ class Goals:
     @property
     def is_waiting(self) -> bool:
         """Whether work waits to be placed. One worker of a map or an array is enough to do all the work."""
+        if has_failed_into_hold(self._job):
+            return False
         if self._job.is_gang:
             # Only when the members of a broken gang have exited is it known whether the gang restarts.
             if any(alloc.is_server_terminal and not alloc.is_client_terminal for alloc in self.slots):
@@ -109,6 +114,8 @@ class Goals:
 
     def _has_reached(self, goal: Goal) -> bool:
         job, outcome = self._job, self._condition.outcome
+        if goal is Goal.RUNNING and self._condition.is_held_failure:  # for a client that is about to enter
+            return True
         if outcome is not None and (goal is Goal.COMPLETE or not job.stop):
             return outcome.status == COMPLETE
         if job.stop or job.is_template or (goal is Goal.COMPLETE and job.type in (BATCH, SYSBATCH)):

@@ -22,6 +22,7 @@ from orch.model.allocs.termination import Reason, reason_of
 from orch.model.jobs.job import Job
 from orch.model.jobs.state import Goal, Reach, State
 from orch.model.record import Record
+from orch.model.runs.holding import deadline_of
 from orch.model.scheduling.evaluation import Evaluation
 
 
@@ -37,10 +38,11 @@ class Fault(Record):
 class JobState(Record):
     """What became of a job. `cause` says why the job has failed, is broken or waits.
 
-    `reason` and `exit_code` are null until the job has an outcome. `is_finished`: nothing runs any more, and nothing
-    will be placed. `goals` has `running`, `healthy` and `complete`. `slots` counts the allocations that stand for the
-    job's instances, by status. `release` is null unless the job is an endpoint. `holders` are the largest of the jobs
-    that hold what a waiting job needs. `command` needs `read-fs`, and `published` are versions of named data.
+    `reason` and `exit_code` are null until the job has an outcome. `is_finished`: no program of the job runs any more,
+    and nothing will be placed. `deadline` is when the first time limit or hold ends, or 0. `goals` has `running`,
+    `healthy` and `complete`. `slots` counts the allocations that stand for the job's instances, by status. `release` is
+    null unless the job is an endpoint. `holders` are the largest of the jobs that hold what a waiting job needs.
+    `command` needs `read-fs`, and `published` are versions of named data.
     `deadlock` is set only for a caller that is a run above the job, and says why the caller's wait would never end.
     """
 
@@ -53,6 +55,7 @@ class JobState(Record):
     exit_code: int | None = None
     has_started: bool = False
     is_finished: bool = False
+    deadline: int = 0
     is_waiting: bool = False
     """Work waits to be placed. `description` or the evaluation `unplaced_eval_id` says why."""
     description: str = ""
@@ -106,6 +109,7 @@ def job_state(
         exit_code=condition.exit_code,
         has_started=any(state.started_at for alloc in goals.allocs for state in alloc.task_states.values()),
         is_finished=goals.is_finished,
+        deadline=min(filter(None, (deadline_of(alloc, job) for alloc in attempts if not alloc.is_terminal)), default=0),
         is_waiting=goals.is_waiting,
         description=job.status_description,
         unplaced_eval_id=goals.unplaced.id if goals.unplaced else "",

@@ -6,5 +6,6 @@ orders the starts and stops of tasks, and records the task events that users rea
 (`redact.py`).
 
 `restart.py` applies the restart policy, and `health.py` decides when an allocation of a deployment is healthy.
+`hold.py` says which failures are held.
 `disk_pressure.py` chooses the allocation that is evicted from a low disk.
 """

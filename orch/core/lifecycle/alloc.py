@@ -8,6 +8,7 @@ together, then the sidecars. Poststop tasks clean up, so a stop lets them run. `
 poststop tasks of a stop. A restart of all tasks follows the stop order and then the start order.
 
 The allocation stops when a task fails permanently, when the leader is dead, or when only sidecars are left.
+A held task has failed, but the allocation runs until the hold or the time limit ends.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from typing import Final, final
 
 from orch.core.lifecycle import events
 from orch.core.lifecycle.effects import Deregister, Effect, Finish
+from orch.core.lifecycle.hold import hold_terms
 from orch.core.lifecycle.restart import ExitResult
 from orch.core.lifecycle.task import TaskMachine
 from orch.model.allocs.alloc import (
@@ -27,13 +29,14 @@ from orch.model.allocs.alloc import (
     TASK_DEAD,
     TASK_PENDING,
     TASK_RUNNING,
+    Allocation,
     TaskEvent,
     TaskState,
 )
 from orch.model.allocs.exit_rules import MAX_REQUEUES
 from orch.model.allocs.stopping import DEFAULT_STOP_LIMITS, Notice, StopLimits
 from orch.model.allocs.termination import OUT_OF_TIME
-from orch.model.jobs.job import JobOptions, TaskGroup
+from orch.model.jobs.job import Job, JobOptions, TaskGroup
 from orch.model.options.node import MAX_KILL_TIMEOUT
 from orch.model.runs.usage import Usage
 
@@ -75,6 +78,7 @@ class AllocMachine:
         }
         self.started_at = started_at
         """When `max_run_duration` started to count; 0 before `begin`."""
+        self._extended_limit = 0
         self._is_new = not known
         self._has_begun = False
         self._is_stopping = False
@@ -112,12 +116,19 @@ class AllocMachine:
         return {name: task.state for name, task in self._tasks.items()}
 
     @property
+    def reported_states(self) -> dict[str, TaskState]:
+        """The state of each task, for the servers."""
+        return {name: task.reported_state for name, task in self._tasks.items()}
+
+    @property
     def status(self) -> tuple[str, str]:
         """The client status of the allocation, and its description."""
         states = [task.state for task in self._tasks.values()]
         is_dead = all(state.state == TASK_DEAD for state in states)
         if self._forced_status is not None and is_dead:
             return self._forced_status
+        if self.is_held:
+            return RUNNING, "The run has failed, and is held"
         if any(state.failed for state in states):
             return FAILED, "Failed tasks"
         if any(state.state == TASK_RUNNING for state in states):
@@ -137,7 +148,13 @@ class AllocMachine:
     @property
     def is_stopping(self) -> bool:
         """Whether the allocation's outcome is decided, so that a further failure changes nothing."""
-        return self._is_stopping or self._is_finished or any(task.state.failed for task in self._tasks.values())
+        has_failed = any(task.state.failed or task.is_held for task in self._tasks.values())
+        return self._is_stopping or self._is_finished or has_failed
+
+    @property
+    def is_held(self) -> bool:
+        """Whether the run has failed, and the allocation stays for inspection."""
+        return any(task.is_held for task in self._tasks.values())
 
     @property
     def is_delayed(self) -> bool:
@@ -154,14 +171,27 @@ class AllocMachine:
         times = [task.deadline for task in self._tasks.values()] + [
             self._group_deadline,
             self._end_of_run,
+            self._end_of_hold,
             self._poststop_end,
         ]
         return min((time for time in times if time is not None), default=None)
 
     @property
+    def _time_limit(self) -> int:
+        own = self._group.max_run_duration
+        return max(own, self._extended_limit) if own else 0
+
+    @property
+    def _end_of_hold(self) -> int | None:
+        ends = [task.state.held_since + task.hold_terms.duration for task in self._tasks.values() if task.is_held]
+        if not ends or self._is_stopping:
+            return None
+        return min(*ends, self.started_at + self._time_limit) if self._time_limit else min(ends)
+
+    @property
     def _end_of_run(self) -> int | None:
-        limit = self._group.max_run_duration
-        if not limit or not self.started_at or self._is_past_limit or self._is_finished:
+        limit = self._time_limit
+        if not limit or not self.started_at or self._is_past_limit or self._is_finished or self.is_held:
             return None
         if self._storing and all(task.name in self._storing for task in self._living()):
             return None
@@ -208,7 +238,7 @@ class AllocMachine:
 
     def host_rebooted(self, now: int) -> list[Effect]:
         """End all tasks, as the loss of the node would. The allocation is requeued, unless it was being stopped."""
-        event = events.host_rebooted(is_requeued=not self._is_stopping)
+        event = events.host_rebooted(is_requeued=not (self._is_stopping or self.is_held))
         self._is_past_limit = True  # the time may have run out while the host was off
         for task in self._tasks.values():
             if not task.is_dead:
@@ -256,6 +286,13 @@ class AllocMachine:
         self._may_requeue = options is not None and options.requeue_at_time_limit and requeues < MAX_REQUEUES
         for task in self._tasks.values():
             task.follow_rules(options)
+
+    def follow_record(self, alloc: Allocation, job: Job) -> None:
+        """Apply the job's rules, and the extensions and requests in the servers' latest record of the allocation."""
+        self.follow_rules(job.orch, alloc.requeues)
+        self._extended_limit = alloc.desired_transition.time_limit or 0
+        for task in self._tasks.values():
+            task.hold_terms = hold_terms(alloc, job)
 
     def note(self, task: str, event: TaskEvent, now: int) -> None:
         """Record a task event that causes no transition."""
@@ -309,7 +346,7 @@ class AllocMachine:
 
     def restart(self, event: TaskEvent, now: int, *, task: str = "", is_failure: bool = False) -> list[Effect]:
         """Restart one running task, or all running tasks. After a failure each task follows its restart policy."""
-        if task or is_failure or self._is_stopping:
+        if task or is_failure or self._is_stopping or self.is_held:
             tasks = [self._tasks[task]] if task else self._tasks.values()
             return self._settle([one for each in tasks for one in each.restart(event, now, is_failure=is_failure)], now)
         effects: list[Effect] = []
@@ -330,7 +367,7 @@ class AllocMachine:
 
     def restart_everything(self, event: TaskEvent, now: int) -> list[Effect]:
         """Run the whole lifecycle again, including tasks that have finished. Ignored once the allocation stops."""
-        if self._is_stopping or not self._living():
+        if self._is_stopping or self.is_held or not self._living():
             return []
         for task in self._tasks.values():
             if task.phase in ("dead", "delayed"):
@@ -367,10 +404,10 @@ class AllocMachine:
         if not living:
             self._requeue_at_time_limit(now)
             return effects + self._end_poststop(now) + self._cut_delays(now) + self._clean_up()
-        reason = None if self._is_stopping else self._reason_to_stop(living)
+        reason = None if self._is_stopping else self._reason_to_stop(living, now)
         if is_timed_out and not self._is_stopping:
             self._forced_status = (COMPLETE, OUT_OF_TIME)
-            reason = events.run_duration_exceeded(self._group.max_run_duration or 0)
+            reason = events.run_duration_exceeded(self._time_limit)
             self._out_of_time = {task.name for task in living}
             self._skip_poststop(now)
         if reason is not None:
@@ -386,6 +423,7 @@ class AllocMachine:
                 effects += task.restart(self._restarting[task.name], now, is_failure=False, then_wait=True)
         elif self._has_begun:
             effects += self._next_starts()
+            effects += [one for task in living for one in task.join_hold(now)]
         effects += self._cut_delays(now)
         return effects if not any(task.is_dead for task in living) else self._settle(effects, now)
 
@@ -420,7 +458,10 @@ class AllocMachine:
         self._poststop_end = None
         return [one for task in last for one in task.kill(now, reason=POSTSTOP_TOO_LONG, no_delay=True)]
 
-    def _reason_to_stop(self, living: list[TaskMachine]) -> TaskEvent | None:
+    def _reason_to_stop(self, living: list[TaskMachine], now: int) -> TaskEvent | None:
+        end_of_hold = self._end_of_hold
+        if end_of_hold is not None and now >= end_of_hold:
+            return events.hold_ended()
         dead = [task for task in self._tasks.values() if task.hook != "poststop" and task.is_dead]
         if any(task.task.leader for task in dead):
             return events.leader_dead()

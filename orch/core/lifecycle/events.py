@@ -15,8 +15,10 @@ from orch.model.spec.files.durations import format_duration
 STORE_FAILURE: Final = "Store Failure"
 STORE_RECOVERED: Final = "Store Recovered"
 MAX_RUN_DURATION: Final = "Max Run Duration"
+HELD: Final = "Held"
+HOLD_ENDED: Final = "Hold Ended"
 MAX_EVENTS: Final = 10
-"""A task keeps only its latest events."""
+"""A task keeps only its latest events, and all that led to its hold."""
 
 SIGNAL_WORDS: Final = {
     "SIGHUP": "hangup", "SIGINT": "interrupt", "SIGQUIT": "quit", "SIGILL": "illegal instruction",
@@ -281,6 +283,16 @@ def main_tasks_dead() -> TaskEvent:
 def run_duration_exceeded(limit: int) -> TaskEvent:
     """The allocation has run for its `max_run_duration`."""
     return _with_message(MAX_RUN_DURATION, f"Allocation exceeded its max_run_duration of {format_duration(limit)}")
+
+
+def held(duration: int) -> TaskEvent:
+    """The program has ended for good, and the task stays for inspection."""
+    return _with_message(HELD, f"The run has failed, and the task is held for {format_duration(duration)}")
+
+
+def hold_ended() -> TaskEvent:
+    """The hold's time, or the allocation's time limit, has passed."""
+    return _with_message(HOLD_ENDED, "The hold has reached its end")
 
 
 def requeued_at_time_limit() -> TaskEvent:

@@ -5,6 +5,9 @@
                   └─ delayed ◀┘
 
 Killing is a flag (`is_killed`), not a phase: in any phase, the task's next transition is to dead.
+
+A hold is a flag too (`is_held`): the task starts once more, with a program that only waits. That program leaves no
+trace in the task's state, which thus keeps the cause of the failure.
 """
 
 from __future__ import annotations
@@ -16,6 +19,7 @@ from msgspec.structs import replace
 
 from orch.core.lifecycle import events
 from orch.core.lifecycle.effects import Abort, Deregister, Effect, Start, Stop
+from orch.core.lifecycle.hold import MAX_HOLDER_STARTS, NO_HOLD
 from orch.core.lifecycle.restart import ExitResult, RestartTracker, restarts_on_success
 from orch.model.allocs.alloc import TASK_DEAD, TASK_PENDING, TASK_RUNNING, StartHistory, TaskEvent, TaskState
 from orch.model.jobs.job import JobOptions, Task
@@ -28,6 +32,7 @@ Phase = Literal["waiting", "starting", "running", "delayed", "dead"]
 PHASES: Final[Mapping[str, Phase]] = {TASK_PENDING: "waiting", TASK_RUNNING: "running", TASK_DEAD: "dead"}
 """The phase of a task that is taken over from an earlier agent."""
 DEFAULT_KILL_TIMEOUT = 5 * SECOND
+PEER_FAILED: Final = "Another member of the gang has failed, and the gang is held"
 
 
 @final
@@ -55,6 +60,10 @@ class TaskMachine:
         self.is_backing_off = state.state == TASK_PENDING and state.restarts > 0
         """Whether the task has failed and has not started again."""
         self.deadline: int | None = None
+        self.hold_terms = NO_HOLD
+        self._is_joining_hold = False
+        """Whether the program is being stopped for the hold of its gang."""
+        self._holder_starts = 1 if state.held_since else 0
         self._waits_after_exit = False
         self._job_type = job_type
         self._draw = draw
@@ -76,6 +85,17 @@ class TaskMachine:
     def is_dead(self) -> bool:
         """Whether the task will not restart."""
         return self.phase == "dead"
+
+    @property
+    def is_held(self) -> bool:
+        """Whether the program has ended for good, and the task is kept for inspection."""
+        return bool(self.state.held_since) and not self.is_dead
+
+    @property
+    def reported_state(self) -> TaskState:
+        """The servers learn of a hold only once a command can enter the task."""
+        is_preparing = self.is_held and self.phase == "starting" and self._holder_starts == 1
+        return replace(self.state, held_since=0) if is_preparing else self.state
 
     @property
     def ends_on_success(self) -> bool:
@@ -112,7 +132,9 @@ class TaskMachine:
 
     def note(self, event: TaskEvent, now: int) -> None:
         """Record an event. Every task event passes through here, and is redacted here."""
-        kept = (*self.state.events, replace(self._redact(event), time=now))[-events.MAX_EVENTS :]
+        known = (*self.state.events, replace(self._redact(event), time=now))
+        pinned = next((number for number, one in enumerate(known, 1) if one.type == events.HELD), 0)
+        kept = (*known[:pinned], *known[pinned:][-events.MAX_EVENTS :])
         self.state = replace(self.state, events=kept, failed=self.state.failed or event.fails_task)
 
     def resuming(self, checkpoint_time: int, now: int) -> None:
@@ -123,7 +145,7 @@ class TaskMachine:
 
     def measured(self, usage: Usage) -> None:
         """Raise the peak of a task that is running."""
-        if self.phase == "running":
+        if self.phase == "running" and not self.is_held:
             self.state = replace(self.state, peak=highest((self.state.peak, usage)))
 
     # --- events --------------------------------------------------------------------------------------------
@@ -144,15 +166,16 @@ class TaskMachine:
         """The driver started the task."""
         self.phase = "running"
         self.is_backing_off = False
-        self.state = replace(self.state, state=TASK_RUNNING, started_at=now, finished_at=0)
-        self.note(events.started(), now)
+        if not self.is_held:
+            self.state = replace(self.state, state=TASK_RUNNING, started_at=now, finished_at=0)
+            self.note(events.started(), now)
         return [self._stop()] if self.is_killed else []
 
     def start_failed(self, event: TaskEvent | None, now: int, *, recoverable: bool) -> list[Effect]:
         """The task could not be prepared or started; `event` says why (None: the start was cancelled)."""
         if event is not None:
             self.note(event, now)
-        if self.is_killed or event is None or event.type == "Killing":
+        if self.is_killed or self.is_held or event is None or event.type == "Killing":
             self._end(now)
             return []
         self._restarts.start_failed(recoverable=recoverable)
@@ -160,13 +183,24 @@ class TaskMachine:
 
     def exited(self, result: ExitResult, now: int) -> list[Effect]:
         """The task's process exited."""
+        self.deadline = None
+        if self.is_held:
+            return self._holder_exited(now)
         self.note(events.terminated(result), now)
         self.state = replace(self.state, exception=result.exception)
         self._restarts.exited(result)
-        self.deadline = None
-        effects = self._decide(now)
+        effects = self._begin_hold(now) if self.hold_terms.is_asked and not self.is_killed else self._decide(now)
         self.is_restarting = self._waits_after_exit = False
         return effects
+
+    def join_hold(self, now: int) -> list[Effect]:
+        """Stop the running program if the gang is held. The task's own hold begins at the program's exit."""
+        is_due = self.hold_terms.is_asked and self.phase == "running" and not (self.is_killed or self.is_held)
+        if not is_due or self._is_joining_hold:
+            return []
+        self._is_joining_hold = True
+        self.note(events.killing(self._kill_timeout, reason=PEER_FAILED), now)
+        return self._shut_down(now, no_delay=True)
 
     def abandon(self, event: TaskEvent, now: int) -> None:
         """The task's process is gone, and its exit does not count."""
@@ -198,7 +232,7 @@ class TaskMachine:
 
         Only a failure uses up an attempt of the restart policy.
         """
-        if self.phase != "running" or self.is_killed:
+        if self.phase != "running" or self.is_killed or self.is_held:
             return []
         self._waits_after_exit = self._waits_after_exit or then_wait
         if self.is_restarting and is_failure:
@@ -267,9 +301,29 @@ class TaskMachine:
                 self.deadline = now + delay
                 return self.tick(now)
             case "Not Restarting":
-                self.note(events.not_restarting(reason), now)
+                event = events.not_restarting(reason)
+                self.note(event, now)
+                if was_running and self.hold_terms.covers(event.restart_reason, self._restarts.policy, now):
+                    return self._begin_hold(now)
             case "Killed" if was_running:
                 self.note(events.killed(), now)
+        self._end(now)
+        return []
+
+    def _begin_hold(self, now: int) -> list[Effect]:
+        self.note(events.held(self.hold_terms.duration), now)
+        self.state = replace(self.state, held_since=now)
+        return self._start_holder()
+
+    def _start_holder(self) -> list[Effect]:
+        self._holder_starts += 1
+        self.phase = "starting"
+        return [Start(task=self.name)]
+
+    def _holder_exited(self, now: int) -> list[Effect]:
+        if not self.is_killed and self._holder_starts < MAX_HOLDER_STARTS:
+            return self._start_holder()
+        self.note(events.killed(), now)
         self._end(now)
         return []
 

@@ -105,6 +105,7 @@ _OPERATIONS: Final[dict[str, type[Operation[Any]]]] = {}
 _MODULES: Final = (
     "jobs", "versions", "children", "scaling", "deployments", "evals", "nodes", "namespaces", "system", "variables",
     "volumes", "csi", "quotas", "acl", "auth_methods", "federation", "webhooks", "named_data", "results", "endpoints",
+    "extension",
 )  # fmt: skip
 """Modules of this package that hold operations."""
 

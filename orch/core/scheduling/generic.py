@@ -35,6 +35,7 @@ from orch.reconcile.changes import ReconcileResult
 from orch.reconcile.continuation import continued, is_unrelated, to_store
 from orch.reconcile.counts import Outcome, plan_counts, standby_updates_made
 from orch.reconcile.gang import reconcile_gang
+from orch.reconcile.held import reconcile_held
 from orch.reconcile.limit import limited
 from orch.reconcile.stopped import stopped_and_lost
 from orch.reconcile.view import ClusterReconcileInput, VersionKey, tainted_nodes, versions_by_key
@@ -67,6 +68,10 @@ def _attempt_once(
     versions = versions_by_key((*bundle.versions, *filter(None, (job,))))
     draft = PlanDraft(Overlay(view, job or Job(id=evaluation.job_id, namespace=evaluation.namespace)), now)
     facts = _with_updates(_reconcile_input(bundle, view, versions, now, seed, unplaced), bundle, view)
+    held = None if job is None or job.stop else reconcile_held(facts, job)
+    if held is not None:
+        _write_changes(held, into=draft)
+        return _attempt(bundle, facts, held, draft, None, "")
     if job is not None and job.is_gang and not job.stop:
         return _attempt_gang(bundle, job, facts, draft, seed=seed, shard=shard)
     result = reconcile_cluster(facts, explain=explain)

@@ -19,7 +19,7 @@ from orch.model.allocs.alloc import Allocation
 from orch.model.allocs.termination import Reason, reason_of, termination_of
 from orch.model.command import DegradedJobsUpdate, NotificationsSettle, WebhookDelete, WebhookUpsert
 from orch.model.errors import NotFound
-from orch.model.jobs.job import DEAD, Job
+from orch.model.jobs.job import Job
 from orch.model.jobs.job_history import JobHistory
 from orch.model.jobs.webhook import (
     MAX_BACKLOG,
@@ -31,6 +31,7 @@ from orch.model.jobs.webhook import (
     owners_webhook,
     webhooks_for,
 )
+from orch.model.runs.holding import has_ended
 from orch.model.values import SECOND
 from orch.task.pasting import job_command
 
@@ -123,11 +124,11 @@ def result_notice(row: JobHistory, event: str, reason: str, message: str) -> Not
 def _finished(view: Snapshot, changes: Sequence[Change]) -> Iterator[tuple[Job, Notification]]:
     for key, before in {one.key: one.before for one in reversed(changes)}.items():
         job = view.job(*key)
-        if job is None or job.status != DEAD or job.orch is None or job.stop:
+        if job is None or not has_ended(job) or job.orch is None or job.stop:
             continue
         if not job.orch.notify and (job.namespace, owners_webhook(job)) not in view.rows(WEBHOOKS):
             continue
-        is_new = before is None or before.status != DEAD or before.version != job.version
+        is_new = before is None or not has_ended(before) or before.version != job.version
         if is_new and (outcome := job_outcome(view, job)).status in (FAILED, COMPLETE):
             notice = _notice(job, outcome.status, str(outcome.reason), outcome.message)
             cause = view.rule(shown_cause)(view, job)[:MAX_CAUSE]

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from orch.model.allocs.alloc import Allocation
 from orch.model.jobs.job import BATCH, Job, TaskGroup
+from orch.model.runs.holding import has_failed_into_hold
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,9 +28,11 @@ def plan_step(
 ) -> MigrationStep:
     """The next allocations to migrate, so that no group is more than `max_parallel` below its count (R-761).
 
-    Batch allocations are left to finish, and groups without a `migrate` block are left to the deadline. `marked`:
-    allocations whose migration was proposed but is not yet in the state. `unreachable`: nodes that are down or
-    disconnected. Their allocations look healthy but may not be running, so they do not count, or else migrate first.
+    Batch allocations are left to finish, unless their run has failed and is only held. Groups without a `migrate` block
+    are left to the deadline.
+
+    `marked`: allocations whose migration was proposed but is not yet in the state. `unreachable`: nodes that are down
+    or disconnected. Their allocations look healthy but may not be running, so they do not count, or else migrate first.
     """
     counted = (alloc for alloc in allocs if alloc.node_id in draining or alloc.node_id not in unreachable)
     allocs = sorted(counted, key=lambda alloc: alloc.node_id not in unreachable)
@@ -41,8 +44,10 @@ def plan_step(
         members = [alloc for alloc in allocs if alloc.task_group == group.name]
         leaving = [alloc for alloc in members if alloc.node_id in draining and not alloc.is_client_terminal]
         is_done = is_done and not leaving
-        if job.type != BATCH:
-            staying = [alloc for alloc in leaving if not _is_marked(alloc, marked)]
+        staying = [alloc for alloc in leaving if not _is_marked(alloc, marked)]
+        if has_failed_into_hold(job):
+            moving.extend(staying)
+        elif job.type != BATCH:
             moving.extend(staying[: _allowance(group, members, marked)])
     return MigrationStep(tuple(moving), is_done)
 

@@ -100,6 +100,8 @@ class TaskState(Record):
     history: StartHistory | None = None
     exception: str = ""
     """The exception or the exit message that ended a run's Python at the last exit. Only readers of logs may see it."""
+    held_since: int = 0
+    """When the program's last exit turned into a hold (`model/runs/holding.py`). The time stays after the hold."""
 
 
 class CheckState(Record):
@@ -129,6 +131,9 @@ class DesiredTransition(Record, gc=False):
     message. `dismissed` marks a worker that the leader has told to exit while other workers still had calls.
     `completes_job` marks the worker at whose exchange all items of the job had ended, and `job_failure` says
     why that job has failed. `job_exit_code` is the highest exit code of an array's failed items.
+
+    `hold` asks a member of a gang to end its program and be held, because another member has failed into a hold.
+    `time_limit` and `hold_time` are the durations to which an extension has raised the job's own.
     """
 
     migrate: bool | None = None
@@ -142,6 +147,9 @@ class DesiredTransition(Record, gc=False):
     completes_job: bool | None = None
     job_failure: str | None = None
     job_exit_code: int | None = None
+    hold: bool | None = None
+    time_limit: int | None = None
+    hold_time: int | None = None
 
 
 class AllocDeploymentStatus(Record, gc=False):
@@ -293,6 +301,15 @@ class Allocation(Record, gc=False):
     def failing_checks(self) -> tuple[CheckState, ...]:
         """The checks that failed when the node last reported."""
         return tuple(check for check in self.checks if check.status == "failure")
+
+    @property
+    def held_since(self) -> int:
+        """When the allocation's hold began, even if the hold has ended; 0 without a hold."""
+        return max((state.held_since for state in self.task_states.values()), default=0)
+
+    def extended_limit(self, own: int | None) -> int:
+        """The time limit, given the `max_run_duration` of the allocation's group; 0 for no limit."""
+        return max(own, self.desired_transition.time_limit or 0) if own else 0
 
     @property
     def is_server_terminal(self) -> bool:

@@ -3,7 +3,7 @@
 The state store records the reason in the log entry that makes the allocation terminal, and never changes it: a task
 that is killed by a drain and then exits with an error was drained. The one exception is a member of a gang that turns
 out to be lost (`core/state/workloads/gangs.py`). A node gives a reason through a task event of `EVENT_REASONS`, and a
-server through `DesiredTransition.reason`.
+server through `DesiredTransition.reason`. A held allocation has the reason for its hold, whatever ends that hold.
 """
 
 from __future__ import annotations
@@ -139,7 +139,17 @@ def quarantine_cause(alloc: Allocation) -> str:
     return alloc.desired_transition.cause or ""
 
 
+def reason_for_hold(alloc: Allocation) -> Reason | None:
+    """How the program of a held allocation has ended; None for an allocation that was never held."""
+    if not alloc.held_since:
+        return None
+    cause = None if alloc.desired_transition.hold else _cause(alloc)
+    return Reason.GANG if cause is None else cause.reason
+
+
 def _derive(alloc: Allocation, unexplained_stop: Reason) -> Reason:
+    if (held := reason_for_hold(alloc)) is not None:
+        return held
     if alloc.client_status in (LOST, FAILED) and quarantine_cause(alloc):
         return Reason.QUARANTINED
     if alloc.client_status == LOST:

@@ -21,11 +21,15 @@ class ScriptRun(RunBlock):
 
     NAME = "OrchScriptRun"
 
+    keep_on_failure: Duration = about("How long the run's allocations are held after its last attempt has failed.")
+
 
 class ShellRun(RunBlock):
     """A run that only waits for an interactive session."""
 
     NAME = "OrchShellRun"
+
+    detached: bool = about("The run's program only waits, so the run shows as held.")
 
 
 class RunWithCalls(RunBlock):

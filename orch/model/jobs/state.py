@@ -15,6 +15,7 @@ class State(StrEnum):
     STARTING = "starting"
     RUNNING = "running"
     IDLE = "idle"
+    HELD = "held"
     DEPLOYING = "deploying"
     NEEDS_PROMOTION = "needs promotion"
     DEPLOYMENT_FAILED = "deployment failed"
@@ -36,6 +37,7 @@ MEANINGS: Final[Mapping[State, str]] = {
     State.STARTING: "is placed, and its nodes prepare the tasks",
     State.RUNNING: "runs without a problem",
     State.IDLE: "is a kept worker that waits for a further call",
+    State.HELD: "keeps its allocations for its user: a failed run with `-keep-on-failure`, or a detached shell",
     State.DEPLOYING: "rolls out a version",
     State.NEEDS_PROMOTION: "has healthy canaries, which wait for `orch job promote`",
     State.DEPLOYMENT_FAILED: "runs, but the rollout of its present version has failed",

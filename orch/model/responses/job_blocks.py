@@ -338,9 +338,13 @@ class Endpoint(TypedDict, total=False):
 class ScriptRun(TypedDict, total=False):
     """A script or a command, which runs once on each node."""
 
+    KeepOnFailure: Sent[int]
+
 
 class ShellRun(TypedDict, total=False):
     """A run that only waits for an interactive session."""
+
+    Detached: Sent[bool]
 
 
 class FunctionRun(TypedDict, total=False):

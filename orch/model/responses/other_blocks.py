@@ -249,6 +249,7 @@ class JobState(TypedDict, total=False):
     ExitCode: int | None
     HasStarted: bool
     IsFinished: bool
+    Deadline: int
     IsWaiting: bool
     Description: str
     UnplacedEvalID: str

@@ -37,6 +37,13 @@ class JobRegisterResponse(WriteResponse, QueryMeta):
     Warnings: str
 
 
+class JobExtendResponse(WriteResponse):
+    """When the job's time limit or, with `IsHold`, its hold now ends."""
+
+    Deadline: int
+    IsHold: bool
+
+
 class JobDeregisterResponse(WriteResponse, QueryMeta):
     """The response to stopping a job. Only a job that spans regions has warnings."""
 

@@ -65,6 +65,7 @@ class AllocRunner:
         for name, state in known.states.items() if known else ():
             if state.started_at:
                 context.has_run = setup.tasks[name].has_run = True
+                setup.tasks[name].is_held = bool(state.held_since)
         for name, task in setup.tasks.items():
             task.boot_id = (known and known.boot_id_of(name)) or last_boot_id or shared.boot_id
         runners: dict[str, TaskRunner] = {}  # filled last: task runners report to the parts that control them
@@ -119,7 +120,7 @@ class AllocRunner:
                 self.state.step(AllocMachine.begin, is_starter=True)
 
     def update(self, alloc: Allocation, job: Job | None) -> None:
-        """The servers changed the allocation: it has to stop, or belongs to a newer job version."""
+        """The servers changed the allocation: it has to stop or be held, has more time, or has a newer job version."""
         must_stop = alloc.is_server_terminal or (
             alloc.is_client_terminal and alloc.desired_transition.no_shutdown_delay
         )
@@ -131,6 +132,7 @@ class AllocRunner:
             group = job.group(alloc.task_group) if job is not None and is_newer and not (is_echo or must_stop) else None
             if job is not None and group is not None:  # at once, so that no thread sees the allocation with its old job
                 self._setup.change_job(alloc, job, group)
+            has_new_terms = _terms(alloc) != _terms(self.alloc)
             self.context.alloc = alloc
         if alloc.client_status in (COMPLETE, FAILED):
             self.state.restore_ends(alloc.task_states)
@@ -146,6 +148,9 @@ class AllocRunner:
             self._shared.database.put_later(Write("job", job_key(alloc), job), Write("alloc", alloc.id, alloc))
             self.state.step(lambda machine, now: machine.change_group(group, now))
             self._hooks.services.refresh()
+        elif has_new_terms:  # stored, because the next agent keeps time before it hears from the servers
+            self._shared.database.put_later(Write("alloc", alloc.id, alloc))
+            self.state.step(AllocMachine.tick)
         self._hooks.health.update()
 
     def stop(self, *, no_delay: bool = False, is_forced: bool = False) -> None:
@@ -193,7 +198,7 @@ class AllocRunner:
                 self.alloc,
                 client_status=status,
                 client_description=description,
-                task_states=self.state.tasks,
+                task_states=self.state.reported_tasks,
                 deployment_status=self._hooks.health.status(),
                 network_status=self.context.network_status or self.alloc.network_status or NetworkStatus(),
                 modify_time=time.time_ns(),
@@ -246,3 +251,9 @@ class AllocRunner:
         with suppress(TimeoutError):
             self._finished.result(timeout)
         return self.is_finished
+
+
+def _terms(alloc: Allocation) -> tuple[object, ...]:
+    """What the servers may change about a running allocation without a new job version."""
+    transition = alloc.desired_transition
+    return transition.hold, transition.time_limit, transition.hold_time

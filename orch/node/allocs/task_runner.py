@@ -10,6 +10,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from signal import SIGINT
 from typing import Final, Protocol, final
 
 from msgspec.structs import replace
@@ -30,9 +31,12 @@ from orch.node.state.context import SetupFailed
 from orch.node.task_hooks.base import TaskHook, Watch
 from orch.node.task_hooks.own_services import awaits_services
 from orch.node.tasks.task_paths import await_paths, launch_when_responsive
+from orch.task import entering
+from orch.task.holding import HOLD_VARIABLE
 
 log: Final = logging.getLogger("orch.runtime")
 LOST: Final = ExitResult(error="the task exited while the node agent was down, and its exit code is lost")
+HOLD_STOPPED: Final = ExitResult(signal=int(SIGINT))
 STOP_AGAIN: Final = 5 * SECOND
 """The delay before another attempt to stop, or reattach to, a task whose driver did not respond."""
 
@@ -142,11 +146,15 @@ class TaskRunner:
         if driver is None:
             raise SetupFailed(events.driver_failure(f'driver "{self.task.driver}" is not enabled on this node'))
         self.destroy()
+        if self._state.is_held:
+            self._context.is_held = True
+            self._context.hook_env[HOLD_VARIABLE] = "1"
+            self._context.files.remove(f"secrets/{entering.FILE}")  # so that commands wait for the new environment
         config = self._setup.prepare(self.task, self._note, cancellation)
         if problems := driver.validate(config.config):
             raise SetupFailed(events.failed_validation(problem_list(problems)))
         await_paths(self._context, driver, config)
-        if has_upload(self._context.alloc.job) and not has_items(self._context.alloc.job):
+        if has_upload(self._context.alloc.job) and not (has_items(self._context.alloc.job) or self._context.is_held):
             self._state.resuming(self._name, checkpoint_time(self._context))
         if not driver.starts_quickly and isinstance(driver, TellsProgress):
             return driver.start_telling(config, lambda text: self._note(events.driver_message(text)), cancellation)
@@ -322,7 +330,9 @@ class TaskRunner:
             self._shared.workers.submit(self._finish, result, ())
 
     def _finish(self, result: ExitResult, hooks: Sequence[TaskHook]) -> None:
-        if has_upload(self._context.alloc.job):
+        if self._context.is_held:  # what ran in the hold was cut off, and must not pass for the run's success
+            result, self._was_stopped = HOLD_STOPPED, True
+        elif has_upload(self._context.alloc.job):
             result = with_report(result, self._context, was_stopped=self._was_stopped)
         for hook in hooks:
             try:

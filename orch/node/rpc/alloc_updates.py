@@ -1,8 +1,8 @@
 """Decides which allocation updates go to the servers at once, and which are delayed.
 
-Each update is an entry in every server's log. An update that drives decisions (a status, deployment health, a check
-that fails or recovers) is sent at once. A purely informational update, such as another event of a starting task, waits
-up to a second, and longer in a large fleet: most such updates are superseded by then, and are never sent.
+Each update is an entry in every server's log. An update that drives decisions (a status, deployment health, a hold, a
+check that fails or recovers) is sent at once. A purely informational update, such as another event of a starting task,
+waits up to a second, and longer in a large fleet: most such updates are superseded by then, and are never sent.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ class Reports:
         urgent = []
         for alloc in allocs:
             facts = _facts(alloc)
-            if facts == self._reported.get(alloc.id, (PENDING, None, ())):
+            if facts == self._reported.get(alloc.id, (PENDING, None, (), 0)):
                 self._waiting[alloc.id] = alloc
                 continue
             urgent.append(alloc)
@@ -59,4 +59,5 @@ class Reports:
 def _facts(alloc: Allocation) -> tuple[object, ...]:
     """The fields of an allocation that drive the servers' decisions."""
     health = alloc.deployment_status.healthy if alloc.deployment_status else None
-    return alloc.client_status, health, tuple((one.service, one.check) for one in alloc.failing_checks)
+    checks = tuple((one.service, one.check) for one in alloc.failing_checks)
+    return alloc.client_status, health, checks, alloc.held_since

@@ -75,6 +75,12 @@ class AllocState:
             return self._machine.states
 
     @property
+    def reported_tasks(self) -> Mapping[str, TaskState]:
+        """The state of each task, for the servers."""
+        with self.lock:
+            return self._machine.reported_states
+
+    @property
     def status(self) -> tuple[str, str]:
         """The allocation's client status and its description."""
         with self.lock:
@@ -95,6 +101,11 @@ class AllocState:
     def is_stopping(self) -> bool:
         """Whether the allocation's outcome is decided."""
         return self._machine.is_stopping
+
+    @property
+    def is_held(self) -> bool:
+        """Whether the run has failed, and its task only waits."""
+        return self._machine.is_held
 
     @property
     def finished_at(self) -> int:
@@ -213,7 +224,7 @@ class AllocState:
 
         with self.lock:
             before = self._machine.states
-            self._machine.follow_rules(context.job.orch, context.alloc.requeues)  # an update may have changed the job
+            self._machine.follow_record(context.alloc, context.job)  # an update may have changed either
             effects = action(self._machine, time.time_ns())
             shared.counters.step(group_key(context.alloc, context.job), before, self._machine.states)
             shared.timers.set(context.alloc.id, self._machine.deadline, lambda: self.step(AllocMachine.tick))

@@ -128,6 +128,8 @@ class TaskContext:
         """Set when the current start is cancelled, or the current run has exited."""
         self.has_run = False
         """Whether the task has started before in this allocation."""
+        self.is_held = False
+        """Whether the task's present start is that of a hold, which must find all files as the program left them."""
         self.boot_id = alloc.shared.boot_id
         """The boot of the host in which the task last started, or else in which its allocation arrived."""
         self.transfer_steps = 0

@@ -131,6 +131,18 @@ class RunDataHook(TaskHook):
         """Waits for the store: a task that started without its checkpoint would overwrite that checkpoint."""
         context = self.context
         self.restore()
+        if not context.is_held:
+            self._prepare_files()
+        elif context.task.driver == "python" and context.namespace_index is None:
+            self._with_store(Restore.identify_namespace)
+        if self._takes_saves:
+            declarations.Declarations(context.files).prepare()
+        if self.works_at_exit and not self._is_held_rank:
+            with self._lock:
+                self._note_start()
+
+    def _prepare_files(self) -> None:
+        context = self.context
         lineage = load_lineage(context) if self.works_at_exit else Lineage()
         # A system job restarts even without servers.
         may_wait = self.may_block and context.alloc.job.type != SYSTEM
@@ -147,11 +159,6 @@ class RunDataHook(TaskHook):
             self._with_store(Restore.go_back)
         elif context.task.driver == "python" and context.namespace_index is None:
             self._with_store(Restore.identify_namespace)
-        if self._declares_paths:
-            declarations.Declarations(context.files).prepare()
-        if self.works_at_exit:
-            with self._lock:
-                self._note_start()
 
     def _lacks_checkpoint(self, lineage: Lineage) -> bool:
         """Whether a batch task is about to restart, and to do all of its work again. A worker of items never does."""
@@ -203,14 +210,17 @@ class RunDataHook(TaskHook):
         self._is_watching = True
         if checkpoint := os.fsdecode(paths_of(self.context.task).checkpoint):
             self.context.hook_env[CHECKPOINT_VARIABLE] = "${NOMAD_TASK_DIR}" + checkpoint.removeprefix("local")
-        if self._declares_paths:
+        if self._takes_saves:
             self.context.hook_env[declarations.VARIABLE] = declarations.SCRIPT_PATH
+        else:
+            self.context.hook_env.pop(declarations.VARIABLE, None)
 
     # --- while the task runs ---------------------------------------------------------------------------------------
 
     def poststart(self, control: TaskControl, *, is_restored: bool) -> Watch | None:
         """Store changes from now on, so that the loss of the node costs little."""
-        if not self._declares_paths:
+        if not self._takes_saves:
+            self._polls = None
             return None
         self._polls = StorePolls(self.context, control, "run data", self._notices, self._lock, self._poll)
         return self._polls
@@ -233,6 +243,16 @@ class RunDataHook(TaskHook):
     @property
     def _declares_paths(self) -> bool:
         return bool(stored_paths(self.context.task))
+
+    @property
+    def _is_held_rank(self) -> bool:
+        """For the store, such a rank has exited. It takes part in no round, and only repeats its last commit."""
+        return self.context.is_held and self.context.alloc.job.is_gang
+
+    @property
+    def _takes_saves(self) -> bool:
+        """Whether files are stored while the task runs."""
+        return self._declares_paths and not self._is_held_rank
 
     def exited(self, result: ExitResult, *, was_stopped: bool) -> ExitResult:
         """A task that succeeded fails if its outputs are missing or cannot be stored."""

@@ -9,6 +9,7 @@ import time
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, aclosing, suppress
 from dataclasses import dataclass, field
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NoReturn, Self, TypedDict
@@ -297,6 +298,20 @@ class JobHandle(CallResults[R]):
         with suppress(NotFound):
             return bool(api.get_job(self.id, namespace=self.namespace or None).send(self.client))
         return False
+
+    def extend(self, duration: str | timedelta) -> datetime:
+        """Add time, such as `"2h"`, to the job's time limit or to its hold, without a restart. Returns the new end."""
+        from orch.model.lang.durations import parse_duration
+        from orch.model.spec.python.day_durations import without_days
+
+        text = f"{duration.total_seconds():f}s" if isinstance(duration, timedelta) else without_days(str(duration))
+        try:
+            body = {"Duration": parse_duration(text)}
+        except ValueError:
+            raise BadRequest(f'an extension is a duration such as "90m", "2h" or "1d", not {duration!r}') from None
+        self._locate()
+        response = api.put_extend_job(self.id, body, namespace=self.namespace or None).send(self.client)
+        return datetime.fromtimestamp(response["Deadline"] / 1e9, UTC)
 
     def stop(self, *, purge: bool = False) -> None:
         """Stop the job, in all of its regions; `purge` also removes its record."""

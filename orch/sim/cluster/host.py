@@ -116,7 +116,7 @@ class Run:
             self.alloc,
             client_status=status,
             client_description=description,
-            task_states=self._machine.states,
+            task_states=self._machine.reported_states,
             deployment_status=self._deployment_status or self.alloc.deployment_status,
             modify_time=self._host.clock.now(),
         )
@@ -137,6 +137,7 @@ class Run:
         self._tick()
 
     def _step(self, action: Callable[[AllocMachine, int], list[Effect]]) -> None:
+        self._machine.follow_record(self.alloc, self._job)
         effects = action(self._machine, self._host.clock.now())
         self._check_health()
         self._set_timer()

@@ -23,13 +23,14 @@ class Played:
         *tasks: dict[str, Any],
         job_type: str = "service",
         states: Mapping[str, TaskState] | None = None,
+        is_gang: bool = False,
         **group: Any,
     ) -> None:
         defaults = {"RestartPolicy": NO_RESTARTS, "KillTimeout": SECOND}
         document = {"Name": "g", **group, "Tasks": [{**defaults, **task} for task in tasks]}
         self.now = 1_000 * SECOND
         made = TaskGroup.model_validate(document)
-        self.machine = AllocMachine(made, job_type, now=self.now, draw=lambda: 0.0, states=states)
+        self.machine = AllocMachine(made, job_type, now=self.now, draw=lambda: 0.0, states=states, is_gang=is_gang)
         self.asked: list[Effect] = []
 
     def take(self, effects: list[Effect]) -> list[str]:

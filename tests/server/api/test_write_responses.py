@@ -273,6 +273,13 @@ async def write_jobs(writers: Writers) -> None:
     await writers.all("PUT", "job/j/revert", lambda n: {"JobID": "j", "JobVersion": 2})
     await writers.all("PUT", "job/j/stable", {"JobID": "j", "JobVersion": 5, "Stable": True})
     await writers.all("PUT", "job/j/evaluate")
+    limited = job_of("limited", shell_task("exec sleep 600"), group={"MaxRunDuration": 10**12}, Type="batch")
+    await api.ok("PUT", "/v1/jobs", {"Job": limited})
+    await until(lambda: api.state.allocs_by_job("default", "limited"))
+    extended = await writers.all("PUT", "extend/job/limited", {"Duration": 10**9})
+    assert len({one["Deadline"] for one in extended}) == len(WRITERS)
+    await api.ok("DELETE", "/v1/job/limited?purge=true")
+    await until(lambda: all(alloc.is_client_terminal for alloc in api.state.allocs()))
     for job_id, kind in (("p", {"ParameterizedJob": {}}), ("c", {"Periodic": {"Spec": "0 0 1 1 *"}})):
         await writers.one("PUT", f"job/{job_id}", {"Job": job_of(job_id, shell_task("true"), **nowhere, **kind)})
     children = await writers.all("PUT", "job/p/dispatch", {}) + await writers.all("PUT", "job/p/dispatch/payload")

@@ -66,7 +66,7 @@ def expected_end(view: ClusterView, alloc: Allocation, now: int) -> int | None:
         return now
     for group, limit in facts.time_limits:
         if group == alloc.task_group:
-            end = max((alloc.create_time or now) + limit, now)
+            end = max((alloc.create_time or now) + alloc.extended_limit(limit), now)
             return end if end - now <= HORIZON else NO_LIMIT
     return NO_LIMIT
 

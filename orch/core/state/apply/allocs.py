@@ -10,7 +10,7 @@ from orch.core.state.apply.evals import cancel_eval, write_evals
 from orch.core.state.rows.tables import Tables
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.workloads.deployments import count_progress
-from orch.core.state.workloads.gangs import stopped_with
+from orch.core.state.workloads.gangs import held_with, stopped_with
 from orch.core.state.workloads.status import count_changes, refresh_job
 from orch.core.state.workloads.transitions import write_transition
 from orch.model.allocs import alloc as states
@@ -37,6 +37,7 @@ def update_from_client(command: AllocClientUpdate, view: Snapshot, *, into: Tabl
         changes.append((existing, updated))
     into.allocs.put_changed(tuple(newest.values()))
     into.allocs.put_changed(stopped_with((after for _, after in changes), view))
+    into.allocs.put_changed(held_with((after for _, after in changes), view))
     for _, after in changes:
         if after.is_client_terminal:
             drop_services(after.id, view, into=into)

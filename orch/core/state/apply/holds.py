@@ -21,6 +21,7 @@ from orch.core.state.workloads.jobs import preserve
 from orch.core.state.workloads.status import refresh_job
 from orch.model.jobs.holds import JobDependency, JobHold, children_limit, dependencies_of
 from orch.model.jobs.job import BATCH, DEAD, Job
+from orch.model.runs.holding import has_ended
 from orch.model.scheduling import evaluation as words
 
 STOPPED: Final = "the job was stopped"
@@ -58,7 +59,7 @@ def _follow(key: JobKey, before: Job | None, job: Job | None, view: Snapshot, no
     elif is_new_version and not job.stop and (hold is not None or not _continues(before, job, view)):
         write_hold(key, _new_hold(job, before, view), view, into=into)
     job = view.job(*key)
-    if job is None or job.status == DEAD:
+    if job is None or has_ended(job):
         _settle_dependants(key, job, view, now, into=into)
     if (child := job or before) is not None and child.parent_id:
         _admit((child.namespace, child.parent_id), view, now, into=into)
@@ -79,7 +80,7 @@ def _new_hold(job: Job, before: Job | None, view: Snapshot) -> JobHold | None:
     """What holds a new version; None if it may start."""
     earlier = before or view.job(job.namespace, job.parent_id)
     others = {name: view.job(job.namespace, name) for name in dependencies_of(job)}
-    failures = {name: failure_of(view, one) for name, one in others.items() if one is not None and one.status == DEAD}
+    failures = {name: failure_of(view, one) for name, one in others.items() if one is not None and has_ended(one)}
     waiting = tuple(
         name
         for name, other in others.items()
@@ -118,7 +119,7 @@ def _failed(hold: JobHold, name: str, why: str, view: Snapshot) -> JobHold:
 
 
 def _settle_dependants(key: JobKey, job: Job | None, view: Snapshot, now: int, *, into: Tables) -> None:
-    """Release or fail the jobs that wait for a job that is dead or purged."""
+    """Release or fail the jobs that wait for a job that has ended or is purged."""
     dependants = view.dependants(*key)
     if not dependants:
         return

@@ -1,7 +1,7 @@
 """Stops a whole gang in the log entry in which one member fails or is preempted.
 
 All members get their kill signal at the same time, without waiting for a scheduler. `reconcile/gang.py` decides what
-follows.
+follows. If the member has failed into a hold, the others are asked to join that hold instead.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from orch.core.state.snapshot import Snapshot
 from orch.model.allocs.alloc import LOST, STOP, Allocation
 from orch.model.allocs.gang import reported_break, stop_description
-from orch.model.allocs.termination import Reason
+from orch.model.allocs.termination import Reason, reason_for_hold
 
 
 def stopped_with(reported: Iterable[Allocation], view: Snapshot) -> list[Allocation]:
@@ -28,7 +28,7 @@ def stopped_with(reported: Iterable[Allocation], view: Snapshot) -> list[Allocat
                     member,
                     desired_status=STOP,
                     desired_description=stop_description(alloc, what),
-                    termination_reason=Reason.GANG.value,
+                    termination_reason=(reason_for_hold(member) or Reason.GANG).value,
                     modify_time=alloc.modify_time,
                     modify_index=view.index,
                     alloc_modify_index=view.index,
@@ -36,6 +36,26 @@ def stopped_with(reported: Iterable[Allocation], view: Snapshot) -> list[Allocat
                 for member in _live_members(alloc, view)
             ]
     return [member for members in stops.values() for member in members]
+
+
+def held_with(reported: Iterable[Allocation], view: Snapshot) -> list[Allocation]:
+    """The members that must join a hold because of these stored client updates, in their new form."""
+    failed = {
+        alloc.id: alloc
+        for alloc in reported
+        if alloc.gang is not None and not alloc.desired_transition.hold and not alloc.is_terminal and alloc.held_since
+    }
+    return [
+        replace(
+            member,
+            desired_transition=replace(member.desired_transition, hold=True),
+            modify_index=view.index,
+            alloc_modify_index=view.index,
+        )
+        for alloc in {_attempt(alloc): alloc for alloc in failed.values()}.values()
+        for member in _live_members(alloc, view)
+        if not (member.desired_transition.hold or member.held_since)
+    ]
 
 
 def evicted_with(evicted: Iterable[Allocation], view: Snapshot) -> list[Allocation]:
@@ -57,7 +77,7 @@ def evicted_with(evicted: Iterable[Allocation], view: Snapshot) -> list[Allocati
 
 def with_loss(alloc: Allocation) -> Allocation:
     """The allocation with the reason `lost` if it is a member that never reported its exit after its gang's stop."""
-    if alloc.client_status == LOST and alloc.termination_reason == Reason.GANG:
+    if alloc.client_status == LOST and alloc.termination_reason == Reason.GANG and not alloc.held_since:
         return replace(alloc, termination_reason=Reason.LOST.value)
     return alloc
 

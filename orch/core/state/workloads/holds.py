@@ -7,11 +7,12 @@ from typing import Final
 
 from orch.core.state.rows.steps import Steps, in_steps
 from orch.core.state.snapshot import Snapshot
-from orch.core.state.workloads.outcome import COMPLETE, cause_of_outcome, job_outcome, shown_outcome
+from orch.core.state.workloads.outcome import COMPLETE, cause_of_outcome, held_allocs, job_outcome, shown_outcome
 from orch.model.allocs.gang import gang_size, is_on_node
 from orch.model.jobs.holds import JobHold, array_limit, children_limit, dependencies_of
 from orch.model.jobs.job import BATCH, DEAD, SYSBATCH, Job
 from orch.model.record import Record
+from orch.model.runs.holding import HELD, has_failed_into_hold
 from orch.model.scheduling.evaluation import ALLOC_FAILURE, PENDING
 
 DEPENDENCY: Final = "dependency"
@@ -40,7 +41,7 @@ def held_jobs(view: Snapshot) -> Steps[list[tuple[Job, Held]]]:
 
 def why_held(view: Snapshot, job: Job) -> Held | None:
     """Why the job waits; None if the job's `orch` block holds nothing back."""
-    if job.orch is None or job.stop:
+    if job.orch is None or job.stop or has_failed_into_hold(job):
         return None
     hold = view.job_hold(job.namespace, job.id)
     if hold is not None:
@@ -54,8 +55,10 @@ def why_held(view: Snapshot, job: Job) -> Held | None:
     return None
 
 
-def describe(view: Snapshot, job: Job) -> str:
-    """The job's status description: why the job waits, or why it will never start."""
+def describe(view: Snapshot, job: Job, status: str) -> str:
+    """The status description of a job with this status: why the job waits, will never start, or is not yet dead."""
+    if status != DEAD and held_allocs(view, job):
+        return HELD
     hold = view.job_hold(job.namespace, job.id)
     if hold is not None and hold.failure:
         return "" if job.stop else hold.failure

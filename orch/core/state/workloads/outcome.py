@@ -16,6 +16,7 @@ from orch.model.jobs.job import BATCH, DEAD, SYSBATCH, SYSTEM, Job
 from orch.model.jobs.releases import count_of
 from orch.model.record import Record
 from orch.model.runs.arrays import is_to_be_replaced
+from orch.model.runs.holding import as_ended, held_attempt, keep_on_failure
 from orch.model.runs.kinds import has_items
 
 UNFINISHED: Final = "unfinished"
@@ -59,6 +60,8 @@ def job_outcome(view: Snapshot, job: Job) -> Outcome:
     hold = view.job_hold(job.namespace, job.id)
     if hold is not None and hold.failure and not job.stop:
         return Outcome(status=FAILED, reason=Reason.DEPENDENCY, message=hold.failure, exit_code=1)
+    if failed := _failed(map(as_ended, held_allocs(view, job))):
+        return _failure(failed, is_final=True)
     wanted = view.rule(last_started_version)(job, view)
     if job.status == DEAD and has_items(job) and view.rule(was_scaled_to_zero)(view, wanted):
         return Outcome(status=STOPPED, reason=Reason.STOPPED, message="the job was scaled to 0 workers", exit_code=1)
@@ -72,14 +75,7 @@ def job_outcome(view: Snapshot, job: Job) -> Outcome:
     if job.stop:
         return _STOPPED
     if failed := _failed(slots):
-        return Outcome(
-            status=FAILED if job.status == DEAD else UNFINISHED,
-            reason=failed[0].termination.reason if job.status == DEAD else None,
-            message=_describe(failed[0]),
-            exit_code=max(one.termination.exit_code for one in failed),
-            failures=tuple(failed[:MOST_LISTED]),
-            failure_count=len(failed),
-        )
+        return _failure(failed, is_final=job.status == DEAD)
     if job.status != DEAD or not is_batch:
         return Outcome(status=UNFINISHED)
     if unplaced := _queued(view, job) or (job.type == SYSBATCH and not _has_run(view, job)):
@@ -87,6 +83,22 @@ def job_outcome(view: Snapshot, job: Job) -> Outcome:
         return Outcome(status=FAILED, reason=Reason.UNPLACED, message=message, exit_code=NOT_PLACED)
     message = "not all of its allocations are on record"
     return Outcome(status=UNKNOWN, reason=Reason.UNKNOWN, message=message, exit_code=1)
+
+
+def _failure(failed: Sequence[AllocFailure], *, is_final: bool) -> Outcome:
+    return Outcome(
+        status=FAILED if is_final else UNFINISHED,
+        reason=failed[0].termination.reason if is_final else None,
+        message=_describe(failed[0]),
+        exit_code=max(one.termination.exit_code for one in failed),
+        failures=tuple(failed[:MOST_LISTED]),
+        failure_count=len(failed),
+    )
+
+
+def held_allocs(view: Snapshot, job: Job) -> list[Allocation]:
+    """The last attempt of the job's latest run, if that attempt has failed into a hold. The hold may be over."""
+    return held_attempt(job, _allocs_of_run(view, job)) if keep_on_failure(job) else []
 
 
 def _outcome_after_items(job: Job, workers: Sequence[Allocation]) -> Outcome:

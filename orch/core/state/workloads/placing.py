@@ -43,7 +43,7 @@ def _place_block(block: list[Allocation], view: Snapshot, *, into: Tables) -> li
     if is_stopped(view.job(first.namespace, first.job_id)):
         return []
     add_hold = view.rule(with_hold)
-    block = [add_hold(alloc, view) for alloc in block]
+    block = [_with_extension(add_hold(alloc, view), view) for alloc in block]
     born = _share(block, view)
     count_placed(born, view, into=into)
     count_started(born, view, into=into)
@@ -69,6 +69,15 @@ def with_hold(alloc: Allocation, view: Snapshot) -> Allocation:
         if job is not None and job.type in (SERVICE, BATCH) and is_single_copy(other, job.group(other.task_group)):
             held_for.append(other.id)
     return replace(alloc, held_for=tuple(sorted(held_for)))
+
+
+def _with_extension(alloc: Allocation, view: Snapshot) -> Allocation:
+    """An extension is for the run, so a replacement of the same job version has the extended time limit too."""
+    previous = view.alloc(alloc.previous_allocation) if alloc.previous_allocation else None
+    if previous is None or not previous.desired_transition.time_limit or previous.job_version != alloc.job_version:
+        return alloc
+    extended = replace(alloc.desired_transition, time_limit=previous.desired_transition.time_limit)
+    return replace(alloc, desired_transition=extended)
 
 
 def _share(block: list[Allocation], view: Snapshot) -> list[Allocation]:

@@ -68,7 +68,7 @@ def refresh_job(key: JobKey, view: Snapshot, *, forced: str = "", evals_deleted:
     if job is None:
         return
     status = forced or job_status(job, view, evals_deleted=evals_deleted)
-    description = job.status_description if job.orch is None else describe(view, job)
+    description = job.status_description if job.orch is None else describe(view, job, status)
     if (status, description) == (job.status, job.status_description):
         return
     changed = job.changed(status=status, status_description=description, modify_index=view.index)

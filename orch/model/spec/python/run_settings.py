@@ -456,6 +456,17 @@ class ProgramSettings(RunSettings, ArraySettings, total=False):
             in_project="upload",
         ),
     ]
+    keep_on_failure: Annotated[
+        Duration | None,
+        Setting(
+            "Hold the run for this long after its last attempt has failed, such as 30m, so that you can enter it.",
+            "keep-on-failure duration",
+            section="Checkpoints, failures and stops",
+            not_for=("shell", "endpoint", "array", "kept worker"),
+            array_advice="a worker continues after a failed item; start that item as a run of its own",
+            in_project="free",
+        ),
+    ]
     cron: Annotated[
         str | None,
         Setting(
@@ -521,5 +532,5 @@ def described(settings: type) -> dict[str, Setting]:
 
 
 def rejected_by(kind: RunKind) -> dict[str, Setting]:
-    """The settings of `RunSettings` that this kind of run does not take, by name."""
-    return {name: about for name, about in described(RunSettings).items() if kind in about.not_for}
+    """The settings of `ProgramSettings` that this kind of run does not take, by name."""
+    return {name: about for name, about in described(ProgramSettings).items() if kind in about.not_for}

@@ -23,6 +23,7 @@ from orch.model.lang.quoting import quoted
 from orch.model.run_data.data_refs import tasks_of
 from orch.model.run_data.stored import RELEASE
 from orch.model.runs.calls import MAX_CALLS, MAX_ITEMS, MAX_KEEP_SECONDS
+from orch.model.runs.holding import MAX_DURATION, keep_on_failure
 from orch.model.runs.kinds import job_type_of, starts_run_program
 from orch.model.spec.faults import Faults
 from orch.model.spec.files.durations import format_duration
@@ -55,6 +56,20 @@ def check_run(job: Job, *, into: Faults) -> None:
         into.add(NEEDS_RELEASE, "Orch.Run")
     _check_kind(run.kind, field, into=into)
     _check_shared(run, into=into)
+    if duration := keep_on_failure(job):
+        _check_hold(job, duration, f"{field}.KeepOnFailure", into=into)
+
+
+def _check_hold(job: Job, duration: int, field: str, *, into: Faults) -> None:
+    """A node decides alone that a failure is the last, so nothing but the restart policy may give further attempts."""
+    if not 0 < duration <= MAX_DURATION:
+        most, given = format_duration(MAX_DURATION), format_duration(duration)
+        into.add(f"keep_on_failure must be from 0 to {most}; got {given}", field)
+    group = job.task_groups[0] if len(job.task_groups) == 1 else None
+    if group is None or len(group.tasks) != 1 or (group.count > 1 and not job.is_gang):
+        into.add("keep_on_failure needs one group with one task, which runs once or as a gang", field)
+    elif (policy := group.reschedule_policy) is not None and (policy.attempts or policy.unlimited):
+        into.add("keep_on_failure cannot be combined with rescheduling: use restarts for retries", field)
 
 
 def _check_needs_no_upload(job: Job, *, into: Faults) -> None:

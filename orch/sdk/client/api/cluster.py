@@ -36,6 +36,10 @@ def get_endpoints(**options: Unpack[Options]) -> Request[list[responses.Endpoint
     return Request("GET", "/v1/endpoints", options, kind="EndpointStatus")
 
 
+def put_extend_job(job_id: str, body: object, /, **options: Unpack[Options]) -> Request[responses.JobExtendResponse]:
+    return Request("PUT", at("extend", "job", job_id), options, kind="JobExtendResponse", body=body)
+
+
 def get_health_job(job_id: str, /, **options: Unpack[Options]) -> Request[responses.Health]:
     return Request("GET", at("health", "job", job_id), options, kind="Health")
 

@@ -5,13 +5,14 @@ from __future__ import annotations
 import io
 import itertools
 import logging
+import math
 import os
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, NamedTuple, cast
 
 from orch.model.errors import BadRequest
-from orch.model.spec.python.run_settings import ArraySettings, ProgramSettings, RunSettings, rejected_by
+from orch.model.spec.python.run_settings import ArraySettings, Duration, ProgramSettings, RunSettings, rejected_by
 from orch.model.values import DEFAULT_PARALLEL
 from orch.sdk.launch.settings import array_items
 from orch.sdk.launch.settings.array_habits import check_placeholders
@@ -45,6 +46,7 @@ def prepare(settings: ProgramSettings, command: Sequence[str] = ()) -> Prepared:
     common: dict[str, Any] = {
         name: value for name, value in settings.items() if name not in ArraySettings.__annotations__
     }
+    hold = common.pop("keep_on_failure", None)
     if settings.get("item_directories") and not is_array(settings):
         raise TypeError("item_directories applies only to an array")
     if not isinstance(settings.get("reuse"), bool | None):
@@ -56,7 +58,7 @@ def prepare(settings: ProgramSettings, command: Sequence[str] = ()) -> Prepared:
             if settings.get(name) is not None:
                 advice = "; time_limit limits a single run" if name == "timeout" else ""
                 raise TypeError(f"{name} applies only to an array, which needs array or each{advice}")
-        return Prepared(cast(RunSettings, common), {}, {}, {"script": {}})
+        return Prepared(cast(RunSettings, common), {}, {}, {"script": _script_block(hold)})
     _check_fit(settings)
     columns, lines = _items(settings["each"]) if settings.get("each") is not None else (None, [])
     indexes = array_items.Indexes([range(len(lines))]) if lines else _indexes(settings["array"])
@@ -82,6 +84,14 @@ def prepare(settings: ProgramSettings, command: Sequence[str] = ()) -> Prepared:
         plan["reuse"] = True
     block = {"items": total, "outputs": outputs or None, "item_directories": settings.get("item_directories") or None}
     return Prepared(cast(RunSettings, common), plan, _files(lines), {"array": block})
+
+
+def _script_block(hold: Duration | None) -> dict[str, object]:
+    """A hold of 0 is none, by which a flag overrides a project's default. Raises: TypeError."""
+    if not hold or hold in ("0", "0s"):
+        return {}
+    seconds = timeout_seconds(hold, "keep_on_failure") or 0
+    return {"keep_on_failure": f"{math.ceil(seconds * 1000)}ms"}
 
 
 def _check_fit(settings: ProgramSettings) -> None:

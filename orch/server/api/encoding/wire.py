@@ -91,12 +91,14 @@ OMITTED: Final[Mapping[type, frozenset[str]]] = {
 HIDDEN: Final[Mapping[type, frozenset[str]]] = {
     Allocation: frozenset({"JobVersion", "JobCreateIndex", "TerminationReason"}),
     GroupDeployment: frozenset({"Verdict"}),
-    DesiredTransition: frozenset({"Reason", "Cause", "Dismissed", "CompletesJob", "JobFailure", "JobExitCode"}),
+    DesiredTransition: frozenset(
+        {"Reason", "Cause", "Dismissed", "CompletesJob", "JobFailure", "JobExitCode", "Hold", "TimeLimit", "HoldTime"}
+    ),
     DeviceInstance: frozenset({"IsUnreadable", "IsQuarantined"}),
     Evaluation: frozenset({"Waiting", "WantedWorkers"}),
     Node: frozenset({"IsRestored"}),
     NodeEvent: frozenset({"SetsEligibility"}),
-    TaskState: frozenset({"TaskHandle", "Peak", "History", "Exception"}),
+    TaskState: frozenset({"TaskHandle", "Peak", "History", "Exception", "HeldSince"}),
     CSIVolume: frozenset({"PastClaims"}),
 }
 """Fields that exist only in orch, and are left out of the JSON."""

@@ -112,7 +112,7 @@ _READS: Final[Mapping[Scope, tuple[str, ...]]] = {
     ),
 }  # fmt: skip
 _WRITES: Final[Mapping[Scope, tuple[str, ...]]] = {
-    _writes_path: (_JOB, f"{_JOB}/scale"),
+    _writes_path: (_JOB, f"{_JOB}/scale", "/v1/extend/job/{job_id:.*}"),
     _writes_parameter: (
         "/v1/blob/{name}", "/v1/run-data/commit", "/v1/calls/submit", "/v1/calls/close", "/v1/calls/cancel",
         "/v1/calls/cancel-ranges", "/v1/calls/withdraw", "/v1/history/keep",

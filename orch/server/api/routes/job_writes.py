@@ -1,4 +1,4 @@
-"""Job writes: register, stop, dispatch, revert, tag and scale."""
+"""Job writes: register, stop, extend, dispatch, revert, tag and scale."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from msgspec.structs import asdict, replace
 
 from orch.core.acl.submitting import may_submit
 from orch.core.operations.children import DispatchJob, ForcePeriodicJob
+from orch.core.operations.extension import ExtendJob
 from orch.core.operations.jobs import DeregisterJob, EvaluateJob, RegisterJob
 from orch.core.operations.multiregion.documents import spanning
 from orch.core.operations.preconditions import JOB, Precondition
@@ -25,6 +26,7 @@ from orch.model.regions.multiregion import StopOptions
 from orch.model.responses.write_responses import (
     JobDeregisterResponse,
     JobDispatchResponse,
+    JobExtendResponse,
     JobRegisterResponse,
     JobTagResponse,
     PeriodicForceResponse,
@@ -266,6 +268,19 @@ async def evaluate(server: Server, query: Query) -> JobRegisterResponse:
         check_job_id(query, request.job_id)
     force = request.eval_options.force_reschedule
     return await ask(server, EvaluateJob(force_reschedule=force, **scope_of(query, is_checked=False)))
+
+
+class JobExtendRequest(Record):
+    """The time to add, in nanoseconds."""
+
+    duration: int = 0
+
+
+@call("/v1/extend/job/{job_id:.*}", needs=spaces("submit-job", "deregister-job"), takes=JobExtendRequest)
+async def extend(server: Server, query: Query) -> JobExtendResponse:
+    """Extend the time limit of a batch job's running allocations, or the hold of a failed run, without a restart."""
+    duration = query.read(JobExtendRequest).duration
+    return await ask(server, ExtendJob(duration=duration, **scope_of(query, is_checked=False)))
 
 
 def check_job_id(query: Query, given: str) -> None:

@@ -12,6 +12,7 @@ from orch.core.state.snapshot import Snapshot
 from orch.model.allocs.alloc import Allocation
 from orch.model.allocs.gang import latest_attempt, rank_of
 from orch.model.jobs.job import DEAD, Job
+from orch.model.runs import holding
 from orch.model.runs.kinds import has_result
 from orch.server.api.http.query import Query
 from orch.server.api.runs.labels import label_of
@@ -99,10 +100,9 @@ def _batch_allocs(state: Snapshot, job: Job) -> list[Allocation]:
 
 
 def deadline_of(state: Snapshot, alloc: Allocation) -> int:
-    """When the allocation reaches `max_run_duration`, counted from its placement; 0 if it has no limit."""
+    """When the allocation reaches the end of its time limit or of its hold; 0 if it has neither."""
     job = state.job_of(alloc)
-    group = job.group(alloc.task_group) if job else None
-    return alloc.create_time + group.max_run_duration if group and group.max_run_duration else 0
+    return 0 if job is None else holding.deadline_of(alloc, job)
 
 
 def log_task(state: Snapshot, alloc: Allocation) -> str:

@@ -36,6 +36,7 @@ const TONES = {
     "preempted",
     "drained",
     "idle",
+    "held",
     "borrowing",
     "at limit",
     "over limit",

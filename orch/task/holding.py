@@ -1,0 +1,37 @@
+"""The program of a held task. It only waits, in the run's environment, so that a user can enter the task."""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from .plan import Plan
+
+HOLD_VARIABLE = "ORCH_HOLD"
+"""Set by the node when it starts a failed run's task for its hold."""
+PLAN: Plan = {"command": ["python", "-I", "-S", "-c", "import signal\nwhile True: signal.pause()"]}
+_PLACE = ("directory", "saving", "secrets")
+_PACKAGES = ("python", "pip", "requirements", "project", "pins")
+
+
+def hold(plan: Plan, local: str) -> int:
+    """Prepare the environment of the failed run's plan again, and wait. The run's log ends with its failure."""
+    from .launch import start_upload
+
+    with open(os.devnull, "wb") as nowhere:
+        for stream in (1, 2):
+            os.dup2(nowhere.fileno(), stream)
+    if plan.get("nodes"):
+        from .processes.member import choose_interface
+
+        choose_interface()
+    with suppress(SystemExit):  # a run whose installation has failed is held without its packages
+        return start_upload(_waiting(plan, (*_PLACE, *_PACKAGES)), local)
+    return start_upload(_waiting(plan, _PLACE), local)
+
+
+def _waiting(plan: Plan, names: tuple[str, ...]) -> Plan:
+    kept: Plan = {name: value for name, value in plan.items() if name in names}  # type: ignore[assignment]
+    return {**kept, **PLAN}
