@@ -69,7 +69,7 @@ class WorkerCount:
             if not (had_calls or queue.open_calls):
                 return
             if ramp is not None and not self._replica.store.snapshot().live_alloc_count(job.namespace, job.id):
-                return  # the pace is measured anew from the next worker's exchange
+                return  # the next worker's exchange restarts the measurement
 
     def _ramp(self, first: Allocation | None) -> WorkerRamp:
         now = self._context().now
