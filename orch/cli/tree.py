@@ -67,6 +67,7 @@ OWN: Final = (
     "job stacks",
     "eval explain",
     "shell",
+    "ssh",
     "serve",
     "endpoint",
     "alloc port-forward",
@@ -97,6 +98,7 @@ COMMANDS: Final[dict[str, Entry]] = {
     "run": Entry("script_run:run", "Run a job file, a Python script or a command"),
     "serve": Entry("serving:serve", "Serve a model or any HTTP program at a lasting URL"),
     "shell": Entry("shell:shell", "Open a shell on the cluster, with GPUs if asked"),
+    "ssh": Entry("ssh:ssh", "Reach a run with ssh, scp, rsync or an editor"),
     "ls": Entry("ls:ls", "List runs: unfinished first, then the newest, with why they failed"),
     "logs": Entry("logs:logs", "Print a run's output; alone, that of your latest run"),
     "wait": Entry("wait:wait", "Wait until runs have ended, and exit with their exit code"),
@@ -448,7 +450,7 @@ SYNONYMS: Final = {
     **dict.fromkeys(("tail", "attach", "follow", "watch"), "logs -f"),
     **dict.fromkeys(("nodes", "hosts", "gpus", "sinfo"), "node status"),
     **dict.fromkeys(("show", "describe", "info"), "status"),
-    **dict.fromkeys(("ssh", "salloc"), "shell"),
+    "salloc": "shell",
     "dashboard": "ui",
 }
 """The command to suggest for a word of other tools, which spelling alone would not find."""
