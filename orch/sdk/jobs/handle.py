@@ -33,6 +33,7 @@ from orch.sdk.jobs.interrupts import Interruptible
 from orch.sdk.jobs.logs import Source, follow_logs, read_chunks, read_lines
 from orch.sdk.jobs.submission import submit_job
 from orch.sdk.launch import regions, retries, threads
+from orch.task.pasting import job_command
 
 if TYPE_CHECKING:
     from orch.model.run_data.generations import StoredGeneration
@@ -291,7 +292,8 @@ class JobHandle(CallResults[R]):
 
     def _check_has_code(self) -> None:
         if not retries.patiently(self._is_stored):
-            raise BadRequest(f"job {self.id!r} was garbage-collected together with its upload: submit it again")
+            again = job_command("orch retry", self.id, self.namespace or "default")
+            raise BadRequest(f"job {self.id!r} was garbage-collected: `{again}` starts it again as a new run")
 
     def _is_stored(self) -> bool:
         """Whether the servers have the job itself, and not only its final record."""

@@ -32,5 +32,5 @@ def test_the_items_outlive_garbage_collection(tmp_path, short_rounds, is_evicted
         ]
         assert [path.read_bytes() for path in job.download(tmp_path / "after", timeout=120)] == before
         assert world.client.get("/v1/runs/summary", job=job.id).data["Outputs"]["Size"] == 3 * 900_000
-        with pytest.raises(orch.BadRequest, match="garbage-collected together with its upload"):
+        with pytest.raises(orch.BadRequest, match="garbage-collected: `orch retry "):
             job.retry_failed(60)

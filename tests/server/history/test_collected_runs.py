@@ -12,7 +12,7 @@ from tests.support.history import cli, maintain, world_of
 
 
 @pytest.mark.slow
-def test_collected_runs_are_listed_by_prefix_and_not_run_again_without_their_code(tmp_path, short_rounds):
+def test_collected_runs_are_listed_by_prefix_and_not_run_again_as_the_same_job(tmp_path, short_rounds):
     (code := tmp_path / "code").mkdir()
     (code / "train.py").write_text("open('model', 'w').write('weights')")
     with world_of(tmp_path, {}) as world:
@@ -22,7 +22,7 @@ def test_collected_runs_are_listed_by_prefix_and_not_run_again_without_their_cod
             job.wait("complete", 60)
         for job in jobs:
             world.collect(job.id)
-        with pytest.raises(BadRequest, match="garbage-collected together with its upload"):
+        with pytest.raises(BadRequest, match="garbage-collected: `orch retry "):
             jobs[0].rerun()
         assert [path.read_text() for path in jobs[0].download(tmp_path / "out")] == ["weights"]
         with pytest.raises(AssertionError, match="2 garbage-collected jobs have this prefix"):
@@ -51,7 +51,7 @@ def test_a_collected_map_keeps_its_results_until_its_date(tmp_path, short_rounds
         expiry = world.client.get("/v1/history/expiry", job=job.id).data
         assert expiry["Time"] == world.row(job.id).updated_at + 7 * DAY
         assert "results" in expiry["Stored"] and not expiry.get("Gone")
-        with pytest.raises(BadRequest, match="garbage-collected together with its upload"):
+        with pytest.raises(BadRequest, match="garbage-collected: `orch retry "):
             job.retry_failed(60)
         world.client.put("/v1/namespace/default", {"Name": "default", "Policy": {"MaxStoredBytes": 1}})
         trim(world, later=6 * DAY)
