@@ -135,7 +135,7 @@ class NodeAgent:
         self._lock = lock
         self._tunnel_listeners.node_id = runtime.node_id
         self._poller = Poller(self._servers, runtime, self._epoch)
-        self._host_rpc = HostRPC(runtime, self._host_changed, self._ray_devices)
+        self._host_rpc = HostRPC(runtime, self._host_changed, self._ray_devices, self._tunnel_listeners.dialer)
         self._dispatcher = Dispatcher("node", self._bindings())
         self._spool = SpoolKeeper(self._servers, runtime)
         self._spooling = asyncio.create_task(self._check_spool())

@@ -120,7 +120,7 @@ class Server:
         self._observers: list[Callable[[int, Iterable[Event]], None]] = []
         self.replica: Replica
         self.api_state = ApiState()
-        self.tunnels = TunnelEnds(f"server-{server_id}")
+        self.tunnels = TunnelEnds(f"server-{server_id}", lambda: self.run_data.gateway.stream_tickets.issue())
         """Tunnels from tasks to this process's HTTP API."""
         self.fleet: ServerLauncher | None = None
         """Starts and stops servers on other hosts, where that is possible."""

@@ -180,7 +180,7 @@ def test_bad_input_says_what_is_wrong(running: Running, job: JobHandle, monkeypa
             connection.recv(1)
         with pytest.raises(Conflict, match="choose another local port"), job.forward("echo", int(address[10:])):
             pass
-    slots = running.local.nodes["n1"]._host_rpc._forwards._slots
+    slots = running.local.nodes["n1"]._host_rpc.streams.forwards._slots
     wait_until(lambda: not slots, "earlier connections to close")
     monkeypatch.setattr(slots, "capacity", 0)
     with (

@@ -132,6 +132,6 @@ def saved(world):
 
 def start_chunk(address, access):
     link = wire.connect(address, access)
-    header = link._seal(msgspec.msgpack.encode(wire.Header(bytes(32))))
+    header = link.cipher.encrypt(msgspec.msgpack.encode(wire.Header(bytes(32))))
     link.socket.sendall(len(header).to_bytes(4) + header + CHUNK_BYTES.to_bytes(4))
     return link.socket

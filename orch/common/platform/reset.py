@@ -4,16 +4,17 @@ from __future__ import annotations
 
 import socket
 import struct
-from asyncio import StreamWriter
+from asyncio import StreamWriter, Transport
 from contextlib import suppress
 
 from orch.common.platform import WINDOWS
 
 
-def reset(writer: StreamWriter) -> None:
+def reset(connection: StreamWriter | Transport) -> None:
     """Close with an RST, so that the peer does not take a broken stream for a complete stream."""
-    if not writer.is_closing():
+    transport = connection.transport if isinstance(connection, StreamWriter) else connection
+    if not transport.is_closing():
         with suppress(OSError):
             linger = struct.pack("HH" if WINDOWS else "ii", 1, 0)
-            writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger)
-    writer.transport.abort()
+            transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger)
+    transport.abort()

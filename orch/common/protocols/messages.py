@@ -419,6 +419,16 @@ class EncryptedReply(Record):
     ciphertext: bytes
 
 
+class StreamTicket(Record):
+    """Admits one connection to a server's chunk port. `key` is the server's public key (`rpc/stream_tickets.py`)."""
+
+    host: str
+    port: int
+    name: bytes
+    secret: bytes
+    key: bytes
+
+
 class OpenTunnel(NamedTuple):
     """A node connects to an entry point of a server's HTTP API."""
 
@@ -440,6 +450,13 @@ class OpenedTunnel(NamedTuple):
     server: str
     tunnel_id: str
     public_key: bytes
+
+
+class TicketedTunnel(NamedTuple):
+    """`OpenedTunnel`, with a ticket for a connection that carries the tunnel in place of messages."""
+
+    tunnel: OpenedTunnel
+    ticket: StreamTicket
 
 
 class TunnelData(NamedTuple):

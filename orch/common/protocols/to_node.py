@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Any, Final, Literal, NotRequired, TypeAlias, TypedDict
 
 from orch.common.logs.recent_log import LogLine, ReadLog
-from orch.common.protocols.messages import LeaveHost
+from orch.common.protocols.messages import LeaveHost, StreamTicket
 from orch.common.rpc.streams import Parts
 from orch.model.jobs.job_history import HistoryKey, LogTail
 from orch.model.method import Method
@@ -105,10 +105,18 @@ COLLECT: Final = Method("host.collect", Collect, None)
 LIST_FILES: Final = Method("host.ls", OfFile, list[Json])
 STAT_FILE: Final = Method("host.stat", OfFile, Json)
 
-# --- streams: each `OPEN_` message returns a stream's ID --------------------------------------------------------------
+# --- streams ---------------------------------------------------------------------------------------------------------
+
+CONNECTED: Final = ""
 
 
-class LogsRequest(OfAlloc):
+class OpenStream(OfAlloc):
+    """The response is `CONNECTED` if the node has used the ticket, and else the stream's ID for further messages."""
+
+    ticket: NotRequired[StreamTicket]
+
+
+class LogsRequest(OpenStream):
     """The log `kind` of a task. `plain`: without frames. `with_spool`: also from the files kept for history."""
 
     task: str
@@ -120,18 +128,20 @@ class LogsRequest(OfAlloc):
     with_spool: NotRequired[bool]
 
 
-class FollowFile(OfFile):
+class FollowFile(OpenStream):
+    path: str
     offset: int
     origin: Literal["start", "end"]
     follow: bool
 
 
-class FileRange(OfFile):
+class FileRange(OpenStream):
+    path: str
     offset: int
     limit: int | None
 
 
-class Exec(OfAlloc):
+class Exec(OpenStream):
     task: str
     tty: bool
     command: list[str]
@@ -156,16 +166,16 @@ class WriteStream(OfStream):
 OPEN_LOGS: Final = Method("host.logs", LogsRequest, str)
 OPEN_FILE: Final = Method("host.file", FollowFile, str)
 OPEN_CONTENT: Final = Method("host.content", FileRange, str)
-OPEN_SNAPSHOT: Final = Method("host.snapshot", OfAlloc, str)
+OPEN_SNAPSHOT: Final = Method("host.snapshot", OpenStream, str)
 OPEN_EXEC: Final = Method("host.exec", Exec, str)
 READ_STREAM: Final = Method("host.read", ReadStream, Parts, is_bulk=True)
 WRITE_STREAM: Final = Method("host.write", WriteStream, None)
 CLOSE_STREAM: Final = Method("host.close", OfStream, None)
 
-# --- forwarded connections: the response None means that the task was not ready in time ------------------------------
+# --- forwarded connections: None or False means that the task was not ready in time ----------------------------------
 
 
-class OfPort(OfAlloc):
+class OfPort(OpenStream):
     label: str
 
 
@@ -178,7 +188,6 @@ class WriteForward(OfForward):
 
 
 OPEN_FORWARD: Final = Method("forward.open", OfPort, str)
-"""Returns the connection's key."""
 READ_FORWARD: Final = Method("forward.read", OfForward, bytes | None)
 """Returns b"" at the end of the stream."""
 WRITE_FORWARD: Final = Method("forward.write", WriteForward, bool | None)

@@ -77,9 +77,13 @@ VARIABLE_ITEMS: Final = READ_VARIABLES.narrowed(dict[str, str] | None)
 VARIABLE_METADATA: Final = READ_VARIABLES.narrowed(StoredVariable | None)
 VARIABLE_PATHS: Final = READ_VARIABLES.narrowed(list[str])
 
+OPEN_TICKETED_TUNNEL: Final = Method(
+    "tunnel.open_with_ticket", messages.OpenNodeTunnel, messages.TicketedTunnel, work=WorkClass.WAITING
+)
 OPEN_NODE_TUNNEL: Final = Method(
     "tunnel.open_for_node", messages.OpenNodeTunnel, messages.OpenedTunnel, work=WorkClass.WAITING
 )
+"""For nodes and servers of 0.6.0, which have no tickets."""
 READ_TUNNEL: Final = Method("tunnel.read", messages.TunnelData, Parts, work=WorkClass.WAITING)
 WRITE_TUNNEL: Final = Method("tunnel.write", messages.TunnelData, None, omits_none=True, work=WorkClass.WAITING)
 CLOSE_TUNNEL: Final = Method("tunnel.close", messages.TunnelData, None, omits_none=True, work=WorkClass.WAITING)

@@ -10,12 +10,14 @@ Ray that orch uses.
   directly, while a follower reports a change of leader (`leader_route.py`).
 - Raft's messages share Ray's queues with the nodes' calls. So a server wakes nodes in batches, at the pace of a read
   barrier (`wakeups.py`), and a large fleet spreads its retries (`server_pool.py`).
-- Logs, files and exec sessions are streams (`streams.py`). Tasks reach the HTTP API through their node (`tunnels.py`).
+- Logs, files, exec sessions and forwarded ports are streams (`streams.py`), and so are the tunnels through which tasks
+  reach the HTTP API (`tunnels.py`). A Ray call costs about 2 ms of CPU time for 90 kB, so a stream's bytes have a TCP
+  connection of their own.
 
 Rejected alternatives:
 
-- Direct TCP connections between actors are cheaper than Ray calls. But they would be a second transport, with its own
-  ports and authentication and without Ray's TLS.
+- Direct TCP connections are cheaper than Ray calls for messages too. But each actor would need a port of its own, and
+  authentication that does not rest on a Ray call.
 - If the broker received the bulk messages, the bytes would need a second authenticated hop to the server. A concurrency
   group already keeps those bytes off the server's loop.
 """

@@ -1,205 +1,300 @@
-"""Streams from a node to a reader: followed logs, files, and the output of commands.
+"""Streams of bytes between a node and a server: logs, files, exec sessions, forwarded ports and tunnels to the API.
 
-A thread on the node produces the bytes, because files and pipes block. The bytes wait in a small buffer until the
-reader polls (`Flow.take`, a long poll). The thread blocks while the buffer is full, so a slow reader slows only its own
-stream. A stream without a reader times out.
+A message opens a stream in the `Streams` of its receiver. One of two carriers then moves the bytes:
+
+- An encrypted TCP connection from the node to the server's chunk port (`stream_connection.py`, `stream_tickets.py`).
+- Messages that read and write, if the node cannot reach that port, or if one of the two actors is of release 0.6.0.
+
+With either carrier, a writer waits for a slow reader, so a stream takes little memory.
 """
 
 from __future__ import annotations
 
 import asyncio
-import threading
-from collections import deque
-from collections.abc import Callable, Generator, Iterator
-from concurrent.futures import ThreadPoolExecutor
-from typing import Final, final
+import secrets
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Final, Protocol, final
 
 from orch.common.limits.slots import Slots
+from orch.common.platform.reset import reset
+from orch.common.tasks import drop_tasks
 from orch.model.errors import NotFound, OrchError, SystemFailure
 from orch.model.record import Record
-from orch.model.tenants.shares import (
-    OverShare,
-    Owner,
-    Pool,
-)
+from orch.model.tenants.shares import OverShare, Owner, Pool
 
-MAX_FLOWS: Final = 256
-"""Maximum concurrent streams on one host. Each stream uses a thread."""
-MAX_WAITING: Final = 256 << 10
-"""Buffered bytes at which a stream's thread blocks."""
-IDLE_SECONDS: Final = 60.0
-"""A stream is closed after this time without a reader."""
+PART_BYTES: Final = 256 << 10
+"""How much a stream reads at once, and how much may wait for a reader."""
+WAIT_SECONDS: Final = 20.0
+"""How long one message waits for a stream to read or write."""
+CALL_SECONDS: Final = WAIT_SECONDS + 10
+"""The timeout of such a message."""
+IDLE_SECONDS: Final = 90.0
+"""A stream that messages carry is closed after this time without a message, because its caller is gone."""
 
 
 class Parts(Record):
-    """The data since the last call. `is_over`: the stream has finished."""
+    """The response to a message that reads: the data since the last call. `is_over`: the stream has finished."""
 
     parts: tuple[bytes, ...] = ()
     is_over: bool = False
 
 
-@final
-class Flow:
-    """One stream. `source` yields b"" wherever it can be stopped; `stop` interrupts it while it blocks.
+class Stream(Protocol):
+    """One end of a stream, on one event loop. One task may read while another writes. Methods raise OrchError.
 
-    `close` is idempotent, and must be called on the event loop.
+    A part arrives whole, so it can be a message.
     """
 
-    def __init__(self, source: Iterator[bytes], stop: Callable[[], None] = lambda: None) -> None:
-        self._source = source
-        self._stop = stop
-        self._loop = asyncio.get_running_loop()
-        self._changed = asyncio.Event()
-        self._lock = threading.Condition()
-        self._parts: deque[bytes] = deque()
-        self._size = 0
-        self._has_begun = self._is_over = self._is_closed = False
-        self._error: OrchError | None = None
-        self._eviction: OverShare | None = None
-        self.last_read = self._loop.time()
-        self.inputs = ThreadPoolExecutor(1, "input")
-        """Handles the reader's input, in order. May block."""
-        threading.Thread(target=self._run, name="flow", daemon=True).start()
+    async def read(self) -> Sequence[bytes]:
+        """The next parts, of which none is empty. No parts: the other end has finished writing."""
 
-    async def begun(self) -> None:
-        """Wait until the source has started successfully. Raises: the source's OrchError."""
-        while not (self._has_begun or self._is_over):
-            await self._changed.wait()
-            self._changed.clear()
-        if self._error is not None and not self._parts:
-            raise self._error
+    async def write(self, parts: Sequence[bytes]) -> None:
+        """Returns when the stream can take more."""
 
-    async def take(self, seconds: float) -> Parts:
-        """The buffered data, or the data that arrives within the timeout.
-
-        Raises: the OrchError that stopped the source.
-        """
-        self.last_read = self._loop.time()
-        self._changed.clear()
-        if not (self._parts or self._is_over or self._eviction):
-            try:
-                await asyncio.wait_for(self._changed.wait(), seconds)
-            except TimeoutError:
-                return Parts()
-        if self._eviction is not None:
-            raise self._eviction
-        with self._lock:
-            taken, self._parts, self._size = tuple(self._parts), deque(), 0
-            self._lock.notify()
-            is_over = self._is_over
-        if self._error is not None and not taken:
-            raise self._error
-        return Parts(parts=taken, is_over=is_over and self._error is None)
-
-    def evict(self, reason: OverShare) -> None:
-        """Close the stream, and have the reader get the reason in place of further data."""
-        self._eviction = reason
-        self.close()
-        self._changed.set()
+    async def write_eof(self) -> None:
+        """Finish writing. The other direction stays open."""
 
     def close(self) -> None:
-        """Close the stream, whatever its thread is doing."""
-        if not self._is_closed:
-            with self._lock:
-                self._is_closed = True
-                self._lock.notify()
-            self._stop()
-            self.inputs.shutdown(wait=False, cancel_futures=True)
+        """Free the stream at once. Idempotent."""
 
-    # --- the thread --------------------------------------------------------------------------------------------------
 
-    def _run(self) -> None:
+class Carrier(Stream, Protocol):
+    """A stream to another actor. `close` without `finish` tells that actor that the stream broke."""
+
+    async def watch(self) -> None:
+        """Raise the error of a broken stream, also while nobody reads or writes. Never returns."""
+
+    def finish(self, error: OrchError | None = None) -> None:
+        """Close in order: the other end gets everything that was written, and then the error, if any."""
+
+
+async def batches_of(stream: Stream) -> AsyncIterator[Sequence[bytes]]:
+    """The parts of each read, until the stream finishes. Raises: the OrchError that stopped the stream."""
+    while parts := await stream.read():
+        yield parts
+
+
+async def relay(local: Stream, carrier: Carrier, *, has_half_close: bool) -> None:
+    """Copy both directions, until both have ended, or without `has_half_close` until one has. Raises: OrchError."""
+    directions = {asyncio.create_task(_copy(local, carrier)), asyncio.create_task(_copy(carrier, local))}
+    watching = asyncio.create_task(carrier.watch())
+    try:
+        running = directions
+        while running:
+            done, _ = await asyncio.wait({*running, watching}, return_when=asyncio.FIRST_COMPLETED)
+            for task in done:
+                task.result()
+            running = running - done if has_half_close else set()
+    finally:
+        drop_tasks([*directions, watching])
+
+
+async def _copy(source: Stream, sink: Stream) -> None:
+    while parts := await source.read():
+        await sink.write(parts)
+    await sink.write_eof()
+
+
+class SocketStream:
+    """A plain connection as a `Stream`. `peer` names its other end in errors."""
+
+    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, peer: str) -> None:
+        self._reader = reader
+        self._writer = writer
+        self._peer = peer
+        self._has_written_eof = False
+
+    async def read(self) -> Sequence[bytes]:
         try:
-            for part in self._source:
-                if not self._put(part):
-                    raise SystemFailure("the node closed the stream before its end")
-        except OrchError as error:
-            self._error = error
-        except (OSError, ValueError) as error:  # a deleted file, or a closed session
-            self._error = SystemFailure(str(error))
-        finally:
-            if isinstance(self._source, Generator):
-                self._source.close()  # release its files now, instead of at garbage collection
-            self._is_over = True
-            self._notify()
+            data = await self._reader.read(PART_BYTES)
+        except OSError as error:
+            raise self._failure(error) from error
+        return (data,) if data else ()
 
-    def _put(self, part: bytes) -> bool:
-        with self._lock:
-            if part:
-                self._parts.append(part)
-                self._size += len(part)
-            self._lock.wait_for(lambda: self._size < MAX_WAITING or self._is_closed)
-        if part or not self._has_begun:
-            self._has_begun = True
-            self._notify()
-        return not self._is_closed
+    async def write(self, parts: Sequence[bytes]) -> None:
+        try:
+            for part in parts:
+                self._writer.write(part)
+                await self._writer.drain()
+        except OSError as error:
+            raise self._failure(error) from error
 
-    def _notify(self) -> None:
-        if not self._loop.is_closed():
-            self._loop.call_soon_threadsafe(self._changed.set)
+    async def write_eof(self) -> None:
+        self._has_written_eof = True
+        try:
+            self._writer.write_eof()
+        except OSError as error:
+            raise self._failure(error) from error
+
+    def close(self) -> None:
+        if self._has_written_eof:
+            self._writer.close()
+        else:
+            reset(self._writer)
+
+    def _failure(self, error: OSError) -> SystemFailure:
+        if isinstance(error, TimeoutError):
+            return SystemFailure(f"the connection to {self._peer} timed out")
+        return SystemFailure(f"{self._peer} has reset the connection")
+
+
+@dataclass(slots=True)
+class _Entry[S: Stream]:
+    tell: Callable[[OverShare], None]
+    stream: S | None = None
+    eviction: OverShare | None = None
+    carrier: Carrier | None = None
+    idle_timer: asyncio.TimerHandle | None = None
+    tasks: set[asyncio.Task[Any]] = field(default_factory=set)
+    reading: asyncio.Task[Sequence[bytes]] | None = None
+    """Outlasts a message that times out, since a cancellation could lose data."""
+    write_order: asyncio.Lock = field(default_factory=asyncio.Lock)
+
+    def start[T](self, work: Callable[[], Awaitable[T]]) -> asyncio.Task[T]:
+        task = asyncio.ensure_future(work())
+        self.tasks.add(task)
+        task.add_done_callback(self._ended)
+        return task
+
+    def _ended(self, task: asyncio.Task[Any]) -> None:
+        self.tasks.discard(task)
+        if not task.cancelled() and not isinstance(task.exception(), OrchError):
+            task.result()  # the event loop logs a bug
+
+    def stop(self) -> None:
+        for task in self.tasks:
+            task.cancel()
+        if self.stream is not None:
+            self.stream.close()
 
 
 @final
-class Streams:
-    """The open streams of one host, by ID."""
+class Streams[S: Stream]:
+    """The streams of one kind that an actor has opened for others, by ID. See `relay` for `has_half_close`."""
 
-    def __init__(self) -> None:
-        self._flows: dict[str, Flow] = {}
-        self._slots: Slots[str] = Slots(Pool.STREAMS, MAX_FLOWS, self._evict)
-        self._tell: dict[str, Callable[[OverShare], None]] = {}
-        self._next = 0
-        self._timer: asyncio.TimerHandle | None = None
+    def __init__(self, pool: Pool, capacity: int, *, has_half_close: bool = False) -> None:
+        self._entries: dict[str, _Entry[S]] = {}
+        self._slots: Slots[str] = Slots(pool, capacity, self._evict)
+        self._has_half_close = has_half_close
+
+    def __len__(self) -> int:
+        return len(self._entries)
 
     async def open(
-        self, flow: Callable[[], Flow], owner: Owner, tell: Callable[[OverShare], None] = lambda _: None
+        self, make: Callable[[], Awaitable[S]], owner: Owner, tell: Callable[[OverShare], None] = lambda _: None
     ) -> str:
-        """Open a stream and return its ID. `tell` learns of an eviction. Raises: the error of its source, OverShare."""
-        self._drop_abandoned()
-        self._next += 1
-        flow_id = str(self._next)
-        self._slots.take(flow_id, owner)
-        self._tell[flow_id] = tell
+        """Open a stream and return its ID. `tell` learns of an eviction. Raises: the error of `make`, OverShare."""
+        stream_id = secrets.token_hex(8)  # never that of an earlier process
+        self._slots.take(stream_id, owner)
+        entry = self._entries[stream_id] = _Entry(tell)
         try:
-            self._flows[flow_id] = flow()
-            await self._flows[flow_id].begun()
+            entry.stream = await make()
+            self.find(stream_id)  # the stream may have lost its slot meanwhile
         except BaseException:
-            self.close(flow_id)
+            entry.stop()
+            self.close(stream_id)
             raise
-        self._drop_abandoned()
-        return flow_id
+        return stream_id
 
-    def _evict(self, flow_id: str, reason: OverShare) -> None:
-        self._flows[flow_id].evict(reason)
-        self._tell[flow_id](reason)
-
-    def flow(self, flow_id: str) -> Flow:
-        """The stream with this ID. Raises: NotFound if it is closed."""
-        found = self._flows.get(flow_id)
-        if found is None:
+    def find(self, stream_id: str) -> S:
+        """The stream, which now counts as in use. Raises: NotFound if it is closed, OverShare if it gave way."""
+        entry = self._entries.get(stream_id)
+        if entry is None or entry.stream is None or entry.carrier is not None:  # a stream has only one carrier
             raise NotFound("the stream is closed")
-        return found
+        if entry.eviction is not None:
+            raise entry.eviction
+        if entry.idle_timer is not None:
+            entry.idle_timer.cancel()
+        entry.idle_timer = asyncio.get_running_loop().call_later(IDLE_SECONDS, self.close, stream_id)
+        return entry.stream
 
-    def close(self, flow_id: str) -> None:
+    def close(self, stream_id: str) -> None:
         """Close a stream. Idempotent."""
-        self._slots.release(flow_id)
-        self._tell.pop(flow_id, None)
-        flow = self._flows.pop(flow_id, None)
-        if flow is not None:
-            flow.close()
+        self._slots.release(stream_id)
+        entry = self._entries.pop(stream_id, None)
+        if entry is None:
+            return
+        entry.stop()
+        if entry.idle_timer is not None:
+            entry.idle_timer.cancel()
+        if entry.carrier is not None:
+            entry.carrier.close()
 
     def close_all(self) -> None:
         """Close all streams."""
-        for flow_id in list(self._flows):
-            self.close(flow_id)
+        for stream_id in list(self._entries):
+            self.close(stream_id)
 
-    def _drop_abandoned(self) -> None:
-        loop = asyncio.get_running_loop()
-        for flow_id, flow in list(self._flows.items()):
-            if loop.time() - flow.last_read > IDLE_SECONDS:
-                self.close(flow_id)
-        if self._timer is not None:
-            self._timer.cancel()
-        self._timer = loop.call_later(IDLE_SECONDS, self._drop_abandoned) if self._flows else None
+    def _evict(self, stream_id: str, reason: OverShare) -> None:
+        """Without a connection, the entry stays so that the caller's next message gets the reason."""
+        entry = self._entries[stream_id]
+        entry.eviction = reason
+        if entry.carrier is None:
+            entry.stop()
+        else:
+            entry.carrier.finish(reason)
+            self.close(stream_id)
+        entry.tell(reason)
 
+    # --- a connection as the carrier ---------------------------------------------------------------------------------
 
-__all__ = ["Flow", "Parts", "Streams"]
+    def attach(self, stream_id: str, carrier: Carrier) -> None:
+        """Relay the stream over this carrier, and close both at the end."""
+        try:
+            stream = self.find(stream_id)
+        except OrchError as error:
+            carrier.finish(error)
+            self.close(stream_id)
+            return
+        entry = self._entries[stream_id]
+        entry.carrier = carrier
+        if entry.idle_timer is not None:
+            entry.idle_timer.cancel()
+
+        async def carry() -> None:
+            try:
+                await relay(stream, carrier, has_half_close=self._has_half_close)
+                carrier.finish()
+            except OrchError as error:
+                carrier.finish(error)
+            finally:
+                self.close(stream_id)
+
+        entry.start(carry)
+
+    # --- messages as the carrier: each raises as `find`, or the stream's error ---------------------------------------
+
+    async def read(self, stream_id: str, seconds: float = WAIT_SECONDS) -> Parts:
+        """The data that arrives within the timeout."""
+        stream = self.find(stream_id)
+        entry = self._entries[stream_id]
+        reading = entry.reading = entry.reading or entry.start(stream.read)
+        if not await self._is_done(stream_id, reading, min(seconds, WAIT_SECONDS)):
+            return Parts()
+        entry.reading = None
+        parts = tuple(reading.result())
+        return Parts(parts=parts, is_over=not parts)
+
+    async def write(self, stream_id: str, data: bytes | None) -> bool:
+        """Write the data, or for None the end. False: the stream is still busy, and a write of b"" waits for it."""
+        stream = self.find(stream_id)
+        entry = self._entries[stream_id]
+
+        async def write_in_order() -> None:
+            async with entry.write_order:
+                if data is None:
+                    await stream.write_eof()
+                elif data:
+                    await stream.write((data,))
+
+        writing = entry.start(write_in_order)
+        is_done = await self._is_done(stream_id, writing, WAIT_SECONDS)
+        if is_done:
+            writing.result()
+        return is_done
+
+    async def _is_done(self, stream_id: str, task: asyncio.Task[Any], seconds: float) -> bool:
+        await asyncio.wait([task], timeout=seconds)
+        self.find(stream_id)
+        return task.done()

@@ -67,12 +67,15 @@ class KeyExchange:
         up, down = self._keys(node_key, node_key + self.public_key)
         return Channel(down, up)
 
-    def _keys(self, other: bytes, transcript: bytes) -> tuple[bytes, bytes]:
+    def shared_secret(self, other: bytes) -> bytes:
+        """What only this end and the owner of the other public key know. Raises: BadRequest for an invalid key."""
         try:
-            shared = self._private.exchange(X25519PublicKey.from_public_bytes(other))
+            return self._private.exchange(X25519PublicKey.from_public_bytes(other))
         except ValueError:
             raise BadRequest("the peer's public key is not a valid X25519 key") from None
-        keys = HKDF(SHA256(), 2 * KEY_BYTES, salt=None, info=LABEL + transcript).derive(shared)
+
+    def _keys(self, other: bytes, transcript: bytes) -> tuple[bytes, bytes]:
+        keys = HKDF(SHA256(), 2 * KEY_BYTES, salt=None, info=LABEL + transcript).derive(self.shared_secret(other))
         return keys[:KEY_BYTES], keys[KEY_BYTES:]
 
 

@@ -1,55 +1,51 @@
-"""Tunnels that offer the HTTP API on every host: a node relays connections to a server as RPC messages.
+"""Tunnels that offer the HTTP API on every host: a node relays each connection to a server as a stream (`streams.py`).
 
-The API may listen only on a server's loopback address, so a node cannot connect to it. The node sends the bytes to a
-server's actor, which passes them to its API. Connections from a task's socket enter through the Task API, which always
-requires a token; connections to the node's port are treated as if made to the server's port. The bytes are not parsed,
-so streams and WebSockets work too. They are encrypted in transit, because they carry tokens and variables.
+The API may listen only on a server's loopback address, so a node cannot connect to it. The server passes the stream to
+its API. Connections from a task's socket enter through the Task API, which always requires a token; connections to the
+node's port are treated as if made to the server's port. The bytes are not parsed, so streams and WebSockets work too.
 
-Once a direction of a tunnel has carried `FIRST_BYTES`, its messages are bulk messages (`bulk.py`). The server's
-handlers of reads and writes therefore run on either of its event loops.
+The server's ends run on its bulk loop. Messages that carry a tunnel are encrypted, because the bytes have tokens and
+variables. Once a direction has carried `FIRST_BYTES`, its messages are bulk messages (`bulk.py`).
 """
 
 from __future__ import annotations
 
 import asyncio
 import socket
-import threading
-import time
-from collections.abc import Awaitable, Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from contextvars import ContextVar
-from typing import Any, Final, NamedTuple, Protocol, final
+from typing import Any, Final, NamedTuple, final
 
 from orch.common.limits.slots import Slots
 from orch.common.protocols import to_server
-from orch.common.protocols.messages import OpenedTunnel, OpenNodeTunnel, OpenTunnel, TunnelData
-from orch.common.rpc.server_pool import Servers
-from orch.common.rpc.streams import Parts
-from orch.common.rpc.transit import Channel, KeyExchange
-from orch.common.rpc.transport import send
-from orch.common.workers import fault
-from orch.model.errors import NoLeader, NotFound, OrchError
-from orch.model.method import Binding, Method, R
-from orch.model.tenants.shares import (
-    OverShare,
-    Owner,
-    Pool,
+from orch.common.protocols.messages import (
+    OpenedTunnel,
+    OpenNodeTunnel,
+    OpenTunnel,
+    StreamTicket,
+    TicketedTunnel,
+    TunnelData,
 )
+from orch.common.rpc.bulk_loop import bulk_loop, run_on
+from orch.common.rpc.server_pool import Servers
+from orch.common.rpc.stream_tickets import TICKET_SECONDS, Arrival, Dialer
+from orch.common.rpc.streams import CALL_SECONDS, PART_BYTES, Carrier, Parts, SocketStream, Streams, relay
+from orch.common.rpc.transit import Channel, KeyExchange
+from orch.common.rpc.transport import NoActor, Peers, send
+from orch.common.workers import fault
+from orch.model.errors import NoLeader, NotFound, OrchError, Unavailable
+from orch.model.method import Binding, Method, R
+from orch.model.tenants.shares import OverShare, Owner, Pool
 
 TASKS, CLIENTS = "tasks", "clients"
 """The API's two entry points: the Task API, and the regular API."""
-PIECE: Final = 256 << 10
 FIRST_BYTES: Final = 64 << 10
 """Short exchanges share their Ray calls with the node's other messages."""
-CLOSED: Final = "the connection is closed"
 MAX_TUNNELS: Final = 1024
 """Maximum tunneled connections on one server."""
 MAX_CONNECTIONS: Final = 2048
 """Maximum connections to the listeners of one node, which each take a file descriptor of the agent."""
-READ_SECONDS: Final = 20.0
-"""How long one call waits for more of a response."""
-IDLE_SECONDS: Final = 60.0
-"""A connection is closed after this time without a read from its node."""
 OPEN_SECONDS: Final = 20.0
 ACCEPT_RETRY_SECONDS: Final = 0.1
 TUNNEL_NODE: Final[ContextVar[str]] = ContextVar("tunnel_node", default="")
@@ -57,85 +53,24 @@ TUNNEL_NODE: Final[ContextVar[str]] = ContextVar("tunnel_node", default="")
 
 
 @final
-class _Tunnel:
-    """The server's end of one tunnel. A read and a write may be in progress, on different event loops."""
+class _Tunnel(SocketStream):
+    """The server's connection to its own API. `channel` encrypts the tunnel's messages."""
 
-    def __init__(self, connection: socket.socket, channel: Channel) -> None:
-        self.idle_since: float | None = time.monotonic()
-        self._connection = connection
-        self._channel = channel
-        self._first_bytes = FIRST_BYTES
-        self._receiving: asyncio.Task[bytes] | None = None
-        self._eviction: OverShare | None = None
-        self._lock = threading.Lock()
-        self._users = 0
-        self._is_closed = False
-
-    async def write(self, data: bytes) -> None:
-        """Raises: NotFound."""
-        try:
-            with self._using() as connection:
-                await asyncio.get_running_loop().sock_sendall(connection, self._channel.decrypt(data))
-        except OSError:
-            raise NotFound(CLOSED) from None
-
-    async def read(self) -> Parts:
-        """A receive outlasts a read that times out, since a cancellation could lose data. Raises: OverShare."""
-        receiving = self._receiving = self._receiving or asyncio.create_task(self._receive())
-        self.idle_since = None
-        try:
-            await asyncio.wait([receiving], timeout=READ_SECONDS)
-        finally:
-            self.idle_since = time.monotonic()
-        if self._eviction is not None:
-            raise self._eviction
-        if not receiving.done():
-            return Parts()
-        self._receiving = None
-        data = receiving.result()
-        self._first_bytes = max(self._first_bytes - len(data), 0)
-        return Parts(parts=(self._channel.encrypt(data),) if data else (), is_over=not data)
-
-    async def _receive(self) -> bytes:
-        try:
-            with self._using() as connection:
-                return await asyncio.get_running_loop().sock_recv(connection, self._first_bytes or PIECE)
-        except OSError:
-            return b""
-
-    def close(self, eviction: OverShare | None = None) -> None:
-        """End the read and the write. The last of them closes the descriptor, for which its loop may be waiting."""
-        self._eviction = self._eviction or eviction
-        with suppress(OSError), self._using() as connection:
-            self._is_closed = True
-            connection.shutdown(socket.SHUT_RDWR)
-
-    @contextmanager
-    def _using(self) -> Iterator[socket.socket]:
-        with self._lock:
-            if self._is_closed:
-                raise ConnectionAbortedError
-            self._users += 1
-        try:
-            yield self._connection
-        finally:
-            with self._lock:
-                self._users -= 1
-                if self._is_closed and not self._users:
-                    self._connection.close()
+    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, channel: Channel) -> None:
+        super().__init__(reader, writer, "the API")
+        self.channel = channel
 
 
 @final
 class TunnelEnds:
     """The server side of tunnels. `entry_points` pass a connection to the API, while the API is running."""
 
-    def __init__(self, server: str) -> None:
+    def __init__(self, server: str, issue_ticket: Callable[[], tuple[StreamTicket, Arrival]]) -> None:
         self.entry_points: Mapping[str, Callable[[socket.socket], Awaitable[Any]]] = {}
         self._server = server
-        self._tunnels: dict[str, _Tunnel] = {}
-        self._timers: dict[str, asyncio.TimerHandle] = {}
-        self._slots: Slots[str] = Slots(Pool.TUNNELS, MAX_TUNNELS, self._evict)
-        self._next = 0
+        self._issue_ticket = issue_ticket
+        self._tunnels: Streams[_Tunnel] = Streams(Pool.TUNNELS, MAX_TUNNELS)
+        self._arrivals: dict[str, asyncio.Task[None]] = {}
 
     @property
     def is_open(self) -> bool:
@@ -144,63 +79,111 @@ class TunnelEnds:
 
     def bindings(self) -> Iterator[Binding]:
         """The handlers of the nodes' tunnel calls."""
-        yield to_server.OPEN_NODE_TUNNEL.bind(self._connect)
-        yield to_server.READ_TUNNEL.bind(lambda request: self._find(request.tunnel_id).read())
-        yield to_server.WRITE_TUNNEL.bind(lambda request: self._find(request.tunnel_id).write(request.data))
-        yield to_server.CLOSE_TUNNEL.bind(lambda request: self._close(request.tunnel_id))
+        yield to_server.OPEN_TICKETED_TUNNEL.bind(self._open_with_ticket)
+        yield to_server.OPEN_NODE_TUNNEL.bind(self._open)
+        yield to_server.READ_TUNNEL.bind(lambda request: run_on(bulk_loop(), self._read(request)))
+        yield to_server.WRITE_TUNNEL.bind(lambda request: run_on(bulk_loop(), self._write(request)))
+        yield to_server.CLOSE_TUNNEL.bind(lambda request: run_on(bulk_loop(), self._close(request)))
 
-    async def _connect(self, request: OpenNodeTunnel) -> OpenedTunnel:
+    async def _open_with_ticket(self, request: OpenNodeTunnel) -> TicketedTunnel:
+        ticket, arrival = self._issue_ticket()
+        return TicketedTunnel(await self._open(request, arrival), ticket)
+
+    async def _open(self, request: OpenNodeTunnel, arrival: Arrival | None = None) -> OpenedTunnel:
+        wanted = request.tunnel
+        if wanted.entry_point not in self.entry_points:
+            raise NoLeader("the API of this server is not listening: try another server")
         exchange = KeyExchange()
-        token = TUNNEL_NODE.set(request.node_id)
-        try:
-            tunnel_id = await self._open(request.tunnel, exchange.server_channel(request.tunnel.public_key))
-        finally:
-            TUNNEL_NODE.reset(token)
+        channel = exchange.server_channel(wanted.public_key)
+        inner, outer = socket.socketpair()
+        with outer:
+            with TUNNEL_NODE.set(request.node_id):
+                await self.entry_points[wanted.entry_point](inner)
+            tunnel_id = await run_on(bulk_loop(), self._add(outer, channel, wanted.owner, arrival))
         return OpenedTunnel(self._server, tunnel_id, exchange.public_key)
 
-    def _find(self, tunnel_id: str) -> _Tunnel:
-        tunnel = self._tunnels.get(tunnel_id)
-        if tunnel is None:
-            raise NotFound(CLOSED)
-        return tunnel
+    # --- on the bulk loop --------------------------------------------------------------------------------------------
 
-    async def _open(self, request: OpenTunnel, channel: Channel) -> str:
-        if request.entry_point not in self.entry_points:
-            raise NoLeader("the API of this server is not listening: try another server")
-        self._next += 1
-        tunnel_id = str(self._next)
-        self._slots.take(tunnel_id, request.owner)
-        try:
-            inner, outer = socket.socketpair()
-            outer.setblocking(False)
-            await self.entry_points[request.entry_point](inner)
-            self._tunnels[tunnel_id] = _Tunnel(outer, channel)
-            self._close_when_idle(tunnel_id)
-            self._slots.take(tunnel_id, request.owner)  # the slot may have been lost meanwhile
-        except BaseException:
-            self._close(tunnel_id)
-            raise
+    async def _add(self, outer: socket.socket, channel: Channel, owner: Owner, arrival: Arrival | None) -> str:
+        async def connect() -> _Tunnel:
+            reader, writer = await asyncio.open_connection(sock=outer.dup(), limit=PART_BYTES)
+            return _Tunnel(reader, writer, channel)
+
+        tunnel_id = await self._tunnels.open(connect, owner)
+        if arrival is not None:
+            self._arrivals[tunnel_id] = asyncio.create_task(self._attach(tunnel_id, arrival))
+            self._arrivals[tunnel_id].add_done_callback(lambda _: self._arrivals.pop(tunnel_id))
         return tunnel_id
 
-    def _evict(self, tunnel_id: str, reason: OverShare) -> None:
-        """The record stays until the node has read the reason."""
-        if (tunnel := self._tunnels.get(tunnel_id)) is not None:
-            tunnel.close(reason)
+    async def _attach(self, tunnel_id: str, arrival: Arrival) -> None:
+        with suppress(Unavailable):  # the node is gone, and the idle tunnel is closed
+            self._tunnels.attach(tunnel_id, await arrival.accept(TICKET_SECONDS))
 
-    def _close_when_idle(self, tunnel_id: str) -> None:
-        since = self._tunnels[tunnel_id].idle_since
-        left = IDLE_SECONDS if since is None else since + IDLE_SECONDS - time.monotonic()
-        if left > 0:
-            self._timers[tunnel_id] = asyncio.get_running_loop().call_later(left, self._close_when_idle, tunnel_id)
-        else:
-            self._close(tunnel_id)
+    async def _read(self, request: TunnelData) -> Parts:
+        channel = self._channel_of(request.tunnel_id)
+        response = await self._tunnels.read(request.tunnel_id)
+        return Parts(parts=tuple(map(channel.encrypt, response.parts)), is_over=response.is_over)
 
-    def _close(self, tunnel_id: str) -> None:
-        self._slots.release(tunnel_id)
-        if (timer := self._timers.pop(tunnel_id, None)) is not None:
-            timer.cancel()
-        if (tunnel := self._tunnels.pop(tunnel_id, None)) is not None:
-            tunnel.close()
+    async def _write(self, request: TunnelData) -> None:
+        channel = self._channel_of(request.tunnel_id)
+        await self._tunnels.write(request.tunnel_id, channel.decrypt(request.data))
+
+    async def _close(self, request: TunnelData) -> None:
+        self._expect_no_connection(request.tunnel_id)
+        self._tunnels.close(request.tunnel_id)
+
+    def _channel_of(self, tunnel_id: str) -> Channel:
+        self._expect_no_connection(tunnel_id)
+        return self._tunnels.find(tunnel_id).channel
+
+    def _expect_no_connection(self, tunnel_id: str) -> None:
+        """The node has sent a message in place of using its ticket, so nobody else may use the ticket."""
+        if (waiting := self._arrivals.get(tunnel_id)) is not None:
+            waiting.cancel()
+
+
+@final
+class _TunnelInMessages:
+    """The node's `Carrier` of a tunnel without a connection."""
+
+    def __init__(self, peers: Peers, opened: OpenedTunnel, channel: Channel) -> None:
+        self._peers = peers
+        self._opened = opened
+        self._channel = channel
+        self._sent = 0
+        self._received = 0
+
+    async def read(self) -> Sequence[bytes]:
+        method = to_server.READ_TUNNEL
+        while True:
+            response = await self._ask(method.as_bulk if self._received >= FIRST_BYTES else method)
+            if response.parts or response.is_over:
+                self._received += sum(map(len, response.parts))
+                return [self._channel.decrypt(part) for part in response.parts]
+
+    async def write(self, parts: Sequence[bytes]) -> None:
+        method = to_server.WRITE_TUNNEL
+        for part in parts:
+            self._sent += len(part)
+            await self._ask(method.as_bulk if self._sent > FIRST_BYTES else method, self._channel.encrypt(part))
+
+    async def write_eof(self) -> None:
+        """A tunnel has no half-close."""
+
+    async def watch(self) -> None:
+        """A read finds each error."""
+        await asyncio.Event().wait()
+
+    def finish(self, error: OrchError | None = None) -> None:
+        """Each write has arrived already."""
+
+    def close(self) -> None:
+        closing = asyncio.create_task(self._ask(to_server.CLOSE_TUNNEL))
+        closing.add_done_callback(lambda done: done.cancelled() or done.exception())
+
+    async def _ask(self, method: Method[TunnelData, R], data: bytes = b"") -> R:
+        request = TunnelData(self._opened.tunnel_id, data)
+        return await send(self._peers, self._opened.server, method, request, timeout=CALL_SECONDS)
 
 
 class _Source(NamedTuple):
@@ -217,6 +200,7 @@ class TunnelListeners:
 
     def __init__(self, servers: Servers) -> None:
         self.node_id = ""
+        self.dialer = Dialer()
         self._servers = servers
         self._listeners: dict[socket.socket, asyncio.Task[None]] = {}
         self._connections: dict[asyncio.Task[None], _Source] = {}
@@ -276,79 +260,44 @@ class TunnelListeners:
         self._connections[task].tell(reason)
 
     async def _serve(self, connection: socket.socket, source: _Source, owner: Owner) -> None:
-        reader, writer = await asyncio.open_connection(sock=connection)
+        reader, writer = await asyncio.open_connection(sock=connection, limit=PART_BYTES)
         task = asyncio.current_task()
         assert task is not None, "each connection has a task"
-        tunnel_id = ""
+        carrier = None
         try:
             self._slots.take(task, owner)
-            exchange = KeyExchange()
-            request = OpenTunnel(source.entry_point, exchange.public_key, owner)
-            opened = await self._servers.call_until(
-                to_server.OPEN_NODE_TUNNEL, OpenNodeTunnel(request, self.node_id), within=OPEN_SECONDS
-            )
-            tunnel_id = opened.tunnel_id
-
-            async def ask(method: Method[TunnelData, R], data: bytes = b"") -> R:
-                request = TunnelData(tunnel_id, data)
-                return await send(self._servers.peers, opened.server, method, request, timeout=READ_SECONDS + 10)
-
-            try:
-                await _relay(reader, writer, ask, exchange.node_channel(opened.public_key))
-            finally:
-                await asyncio.shield(ask(to_server.CLOSE_TUNNEL))
+            carrier = await self._open_tunnel(source.entry_point, owner)
+            await relay(SocketStream(reader, writer, "the client"), carrier, has_half_close=False)
+            carrier.finish()
         except OverShare as reason:
             source.tell(reason)
-            if not tunnel_id:  # the status promises that nothing was executed
+            if carrier is None:  # the status promises that nothing was executed
                 writer.write(_rejection(reason))
-        except OrchError, ConnectionError:
+        except OrchError:
             return  # the task sees its connection close
         finally:
+            if carrier is not None:
+                carrier.close()
             self._slots.release(task)
             writer.close()
+
+    async def _open_tunnel(self, entry_point: str, owner: Owner) -> Carrier:
+        exchange = KeyExchange()
+        request = OpenNodeTunnel(OpenTunnel(entry_point, exchange.public_key, owner), self.node_id)
+        call = self._servers.call_until
+        try:
+            opened, ticket = await call(to_server.OPEN_TICKETED_TUNNEL, request, within=OPEN_SECONDS)
+        except NoActor:
+            raise
+        except NotFound:  # a server of 0.6.0
+            opened = await call(to_server.OPEN_NODE_TUNNEL, request, within=OPEN_SECONDS)
+        else:
+            if (connection := await self.dialer.connect(ticket)) is not None:
+                return connection
+        return _TunnelInMessages(self._servers.peers, opened, exchange.node_channel(opened.public_key))
 
 
 def _rejection(reason: OverShare) -> bytes:
     body = str(reason).encode()
     headers = b"Content-Type: text/plain\r\nConnection: close\r\nRetry-After: 1\r\nContent-Length: %d" % len(body)
     return b"HTTP/1.1 429 Too Many Requests\r\n%b\r\n\r\n%b" % (headers, body)
-
-
-class _Ask(Protocol):
-    """Calls the server of one tunnel."""
-
-    async def __call__(self, method: Method[TunnelData, R], data: bytes = b"") -> R: ...
-
-
-async def _relay(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, ask: _Ask, channel: Channel) -> None:
-    """Relay bytes in both directions until one side closes."""
-
-    async def up() -> None:
-        sent = 0
-        while data := await reader.read(PIECE):
-            sent += len(data)
-            method = to_server.WRITE_TUNNEL
-            await ask(method.as_bulk if sent > FIRST_BYTES else method, channel.encrypt(data))
-
-    async def down() -> None:
-        received = 0
-        while True:
-            method = to_server.READ_TUNNEL
-            parts = await ask(method.as_bulk if received >= FIRST_BYTES else method)
-            for part in parts.parts:
-                data = channel.decrypt(part)
-                received += len(data)
-                writer.write(data)
-            await writer.drain()
-            if parts.is_over:
-                return
-
-    ways = {asyncio.ensure_future(up()), asyncio.ensure_future(down())}
-    try:
-        done, _ = await asyncio.wait(ways, return_when=asyncio.FIRST_COMPLETED)
-        for way in done:
-            way.result()
-    finally:
-        for way in ways:
-            way.cancel()
-        await asyncio.gather(*ways, return_exceptions=True)

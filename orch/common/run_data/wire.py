@@ -3,6 +3,7 @@
 A caller gets a ticket and its key in a control message. A connection starts with `PREFACE`, the ticket, and a random
 salt from each side. Each direction then has its own AES-GCM key, derived from the ticket's key and both salts, so both
 sides prove that they have the key, and no connection can be replayed. A message is a header frame and a body frame.
+Streams use the same port and greeting (`rpc/stream_connection.py`).
 """
 
 from __future__ import annotations
@@ -73,28 +74,49 @@ def receive_exactly(connection: socket.socket, size: int, check: Callable[[], No
 
 
 @final
-class Connection:
-    """One end of a connection whose greeting is done. Methods raise OSError, also for a forged message."""
+class Cipher:
+    """The keys of one end of a connection. Nonces are counters, so frames must be decrypted in order, each once."""
 
-    def __init__(self, connection: socket.socket, key: bytes, salts: bytes, *, is_server: bool) -> None:
+    def __init__(self, key: bytes, salts: bytes, *, is_server: bool) -> None:
         from cryptography.hazmat.primitives.ciphers.aead import AESGCM  # a small upload does not need the import
 
         up = AESGCM(hmac.digest(key, b"up" + salts, "sha256"))
         down = AESGCM(hmac.digest(key, b"down" + salts, "sha256"))
-        self.socket = connection
-        self.is_late: Callable[[], bool] = lambda: False
-        """Ends a message that still makes progress, which the socket's timeout would not."""
-        self._sealer = down if is_server else up
-        self._opener = up if is_server else down
+        self._outgoing = down if is_server else up
+        self._incoming = up if is_server else down
         self._sent = itertools.count()
         self._received = itertools.count()
+
+    def encrypt(self, data: bytes, associated: bytes | None = None) -> bytes:
+        """The next frame to the other end. `associated` is authenticated, but not part of the frame."""
+        return self._outgoing.encrypt(next(self._sent).to_bytes(12), data, associated)
+
+    def decrypt(self, frame: bytearray | memoryview, associated: bytes | None = None) -> bytes:
+        """Raises: ConnectionError."""
+        from cryptography.exceptions import InvalidTag
+
+        try:
+            return self._incoming.decrypt(next(self._received).to_bytes(12), frame, associated)
+        except InvalidTag:
+            raise ConnectionError("a frame failed authentication") from None
+
+
+@final
+class Connection:
+    """One end of a connection whose greeting is done. Methods raise OSError, also for a forged message."""
+
+    def __init__(self, connection: socket.socket, key: bytes, salts: bytes, *, is_server: bool) -> None:
+        self.socket = connection
+        self.cipher = Cipher(key, salts, is_server=is_server)
+        self.is_late: Callable[[], bool] = lambda: False
+        """Ends a message that still makes progress, which the socket's timeout would not."""
         if connection.family in (socket.AF_INET, socket.AF_INET6):
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
 
     def send(self, header: Header, body: bytes = b"") -> None:
-        first = self._seal(msgspec.msgpack.encode(header))
+        first = self.cipher.encrypt(msgspec.msgpack.encode(header))
         self.socket.sendall(len(first).to_bytes(4) + first + (len(body) + TAG_BYTES).to_bytes(4))
-        rest = memoryview(self._seal(body))
+        rest = memoryview(self.cipher.encrypt(body))
         while rest:  # the timeout of `sendall` would limit the whole body, which fails on a slow link
             self._check_time()
             rest = rest[self.socket.send(rest) :]
@@ -112,20 +134,11 @@ class Connection:
         if self.is_late():
             raise TooSlow("the transfer is too slow")
 
-    def _seal(self, data: bytes) -> bytes:
-        return self._sealer.encrypt(next(self._sent).to_bytes(12), data, None)
-
     def _receive(self, limit: int) -> bytes:
-        from cryptography.exceptions import InvalidTag
-
         size = int.from_bytes(receive_exactly(self.socket, 4, self._check_time))
         if size > limit + TAG_BYTES:
             raise ConnectionError("a frame is too long")
-        frame = receive_exactly(self.socket, size, self._check_time)
-        try:
-            return self._opener.decrypt(next(self._received).to_bytes(12), frame, None)
-        except InvalidTag:
-            raise ConnectionError("a frame failed authentication") from None
+        return self.cipher.decrypt(receive_exactly(self.socket, size, self._check_time))
 
 
 def connect(address: Address, access: Access) -> Connection:

@@ -18,7 +18,7 @@ from orch.node.fs.confined import Confined, Opened
 from orch.node.fs.confined import EscapesDirectory as EscapesDirectory
 
 SNIFFED: Final = 512
-READ_SIZE: Final = 64 * 1024
+READ_SIZE: Final = 256 * 1024
 SHARED: Final = 0o644
 """Mode of the secrets of a task with its own root: its user is unknown, and its directory is closed to others."""
 SECRET_DIRECTORIES: Final = ("secrets", "private")

@@ -5,8 +5,9 @@ Small pieces are batched, large pieces are split, and idle streams get heartbeat
 
 from __future__ import annotations
 
-import base64
 from typing import Final, NamedTuple, final
+
+import msgspec
 
 from orch.model.values import MILLISECOND, SECOND
 
@@ -23,15 +24,10 @@ class Frame(NamedTuple):
     file: str = ""
     event: str = ""
 
-    def to_json(self) -> dict[str, object]:
-        """The frame as it goes over the wire; empty fields are left out."""
-        fields = {
-            "Offset": self.offset,
-            "Data": base64.b64encode(self.data).decode(),
-            "File": self.file,
-            "FileEvent": self.event,
-        }
-        return {name: value for name, value in fields.items() if value}
+    def encoded(self) -> bytes:
+        """The frame's JSON, with the data in base64. Empty fields are left out."""
+        fields = {"Offset": self.offset, "Data": self.data, "File": self.file, "FileEvent": self.event}
+        return msgspec.json.encode({name: value for name, value in fields.items() if value})
 
 
 @final

@@ -5,57 +5,50 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import suppress
 from typing import Any, Final, TypeVar, final
 
-from orch.common.interfaces import ExecSession
 from orch.common.limits.threads import SharedThreads
 from orch.common.logs.recent_log import read_log
 from orch.common.protocols import to_node
-from orch.common.rpc.streams import Flow, Streams
+from orch.common.rpc.stream_tickets import Dialer
 from orch.common.workers import fault
 from orch.formats.node import spooled_blobs
 from orch.model.encoding.codec import to_json
-from orch.model.errors import NotFound, SystemFailure
+from orch.model.errors import SystemFailure
 from orch.model.method import Binding, Method, R
-from orch.model.tenants.shares import (
-    NO_NAMESPACE,
-    OverShare,
-)
+from orch.model.tenants.shares import NO_NAMESPACE
 from orch.model.values import DEFAULT_NAMESPACE
 from orch.node.allocs.stacks import read_stacks
 from orch.node.fs.volume_plugins import HostVolumeRequest
 from orch.node.metering import usage_history
 from orch.node.operations import Operations
-from orch.node.rpc import streams
-from orch.node.rpc.forwards import Forwards
+from orch.node.rpc.stream_rpc import StreamRPC
 from orch.node.rpc.tails import log_tails, send_log, send_segment
 from orch.node.runtime import NodeRuntime
-from orch.node.watchers import giving_way
 from orch.node.watchers.quiet_watch import end_stalled
 
 Q = TypeVar("Q", bound=Mapping[str, object])
 
 WORKERS: Final = 16
-LONGEST_WAIT: Final = 30.0
-"""Seconds that a reader may wait for a stream's data in one call."""
 
 
 @final
 class HostRPC:
-    """Serves the servers' requests, and holds the open streams."""
+    """Serves the servers' requests."""
 
     def __init__(
-        self, runtime: NodeRuntime, changed: Callable[[], None], ray_devices: Callable[[], Sequence[str]]
+        self,
+        runtime: NodeRuntime,
+        changed: Callable[[], None],
+        ray_devices: Callable[[], Sequence[str]],
+        dialer: Dialer,
     ) -> None:
         """`changed` is called when the node must be fingerprinted and registered again."""
         self._runtime = runtime
         self._operations = Operations(runtime)
         self._changed = changed
-        self._flows = Streams()
         self._workers = SharedThreads(WORKERS, "host", spare=WORKERS)
-        self._forwards = Forwards(runtime, self._workers)
-        self._sessions: dict[str, ExecSession] = {}
+        self.streams = StreamRPC(runtime, self._workers, dialer)
         self._sampling = asyncio.create_task(self._sample_forever(ray_devices))
 
     async def _sample_forever(self, ray_devices: Callable[[], Sequence[str]]) -> None:
@@ -75,8 +68,7 @@ class HostRPC:
     def close(self) -> None:
         """Close all streams, and stop sampling."""
         self._sampling.cancel()
-        self._flows.close_all()
-        self._forwards.close()
+        self.streams.close()
         self._workers.shutdown(wait=False, cancel_futures=True)
 
     def bindings(self) -> Iterator[Binding]:
@@ -109,17 +101,7 @@ class HostRPC:
         yield blocking(to_node.LIST_FILES, self._list_files)
         yield blocking(to_node.STAT_FILE, lambda file: to_json(runtime.files(file["alloc_id"]).stat(file["path"])))
 
-        yield self._streaming(to_node.OPEN_LOGS, streams.logs)
-        yield self._streaming(to_node.OPEN_FILE, streams.file)
-        yield self._streaming(to_node.OPEN_CONTENT, streams.content)
-        yield self._streaming(to_node.OPEN_SNAPSHOT, streams.snapshot)
-        yield to_node.OPEN_EXEC.bind(self._exec)
-        yield to_node.READ_STREAM.bind(
-            lambda read: self._flows.flow(read["flow"]).take(min(read["wait"], LONGEST_WAIT))
-        )
-        yield to_node.WRITE_STREAM.bind(lambda request: self._write(request["flow"], request["text"]))
-        yield to_node.CLOSE_STREAM.bind(self._close_stream)
-        yield from self._forwards.bindings()
+        yield from self.streams.bindings()
 
         yield self._changing(to_node.CREATE_VOLUME, self._create_volume)
         yield self._changing(to_node.REGISTER_VOLUME, lambda request: runtime.volumes.register(**request))
@@ -150,11 +132,6 @@ class HostRPC:
 
         return method.bind(serve)
 
-    def _streaming[A: to_node.OfAlloc](
-        self, method: Method[A, str], source: Callable[[NodeRuntime, A], Flow]
-    ) -> Binding:
-        return method.bind(lambda request: self._open(request, lambda: source(self._runtime, request)))
-
     def _namespace_of(self, request: Mapping[str, Any]) -> str:
         return request.get("namespace") or self._runtime.owner(request.get("alloc_id", "")).namespace
 
@@ -175,39 +152,9 @@ class HostRPC:
         )
         return self._runtime.volumes.create(volume)
 
-    def _close_stream(self, request: to_node.OfStream) -> None:
-        self._sessions.pop(request["flow"], None)
-        self._flows.close(request["flow"])
-
     async def _work(self, namespace: str, function: Callable[..., Any], *arguments: Any) -> Any:
         try:
             work = asyncio.get_running_loop().run_in_executor(self._workers.of(namespace), function, *arguments)
         except RuntimeError:  # the pool is shut down
             raise SystemFailure("the agent of this node is stopping") from None
         return await work
-
-    async def _open(self, arguments: to_node.OfAlloc, flow: Callable[[], Flow]) -> str:
-        def tell(reason: OverShare) -> None:
-            with suppress(NotFound):
-                giving_way.tell(self._runtime.runner(arguments["alloc_id"]), reason)
-
-        return await self._flows.open(flow, self._runtime.owner(arguments["alloc_id"]), tell)
-
-    async def _exec(self, arguments: to_node.Exec) -> str:
-        started: list[ExecSession] = []
-
-        def begin() -> Flow:
-            flow, session = streams.command(self._runtime, arguments)
-            started.append(session)
-            return flow
-
-        flow_id = await self._open(arguments, begin)
-        self._sessions[flow_id] = started[0]
-        return flow_id
-
-    def _write(self, flow_id: str, text: str) -> None:
-        session = self._sessions.get(flow_id)
-        if session is None:
-            raise NotFound("this command has exited")
-        with suppress(RuntimeError):  # the stream was evicted, which its next read reports
-            self._flows.flow(flow_id).inputs.submit(streams.take_input, session, text)

@@ -1,24 +1,27 @@
-"""The streams that a node serves, as iterators of bytes for `rpc.streams.Flow`."""
+"""The streams that a node serves, as iterators of bytes for `Flow`."""
 
 from __future__ import annotations
 
-import json
 import os
 import threading
-from base64 import b64decode, b64encode
+from base64 import b64decode
 from collections.abc import Callable, Iterator
+from functools import partial
 from itertools import chain
 from pathlib import Path
 from typing import Any, Final
 
+import msgspec
+
 from orch.common.interfaces import ExecSession
 from orch.common.protocols import to_node
-from orch.common.rpc.streams import Flow
+from orch.common.rpc.streams import PART_BYTES
 from orch.model.errors import BadRequest, DriverError, NotFound, SystemFailure
 from orch.node.fs.follow import Piece, follow_file, to_frames
 from orch.node.fs.migrate import migrated_directories, pack_disk
 from orch.node.fs.spool import Spool
 from orch.node.operations import Operations
+from orch.node.rpc.flow import Flow
 from orch.node.rpc.tails import spooled_tasks
 from orch.node.runtime import NodeRuntime
 
@@ -82,13 +85,13 @@ def _framed(pieces: Iterator[Piece]) -> Iterator[bytes]:
     yield NOTHING_NEW
     if first is not None:
         for frame in to_frames(chain((first,), pieces)):
-            yield json.dumps(frame.to_json(), separators=(",", ":")).encode()
+            yield frame.encoded()
 
 
 # --- ephemeral disk migration ----------------------------------------------------------------------------------------
 
 
-def snapshot(runtime: NodeRuntime, arguments: to_node.OfAlloc) -> Flow:
+def snapshot(runtime: NodeRuntime, arguments: to_node.OpenStream) -> Flow:
     """An allocation's ephemeral disk as a tar archive."""
     runner = runtime.runner(arguments["alloc_id"])
     root = runner.folders.root
@@ -107,25 +110,25 @@ def _tar(root: Path, directories: tuple[str, ...]) -> Iterator[bytes]:
 
     threading.Thread(target=pack, name="tar", daemon=True).start()
     with os.fdopen(read, "rb") as pipe:
-        yield from iter(lambda: pipe.read(64 << 10), b"")
+        yield from iter(lambda: pipe.read(PART_BYTES), b"")
 
 
 # --- exec ------------------------------------------------------------------------------------------------------------
 
 
-def command(runtime: NodeRuntime, arguments: to_node.Exec) -> tuple[Flow, ExecSession]:
+def command(runtime: NodeRuntime, arguments: to_node.Exec) -> Flow:
     """Run a command in a task; each part of the stream is one WebSocket message."""
     session = Operations(runtime).exec(
         arguments["alloc_id"], arguments["task"], arguments["command"], tty=arguments["tty"]
     )
-    return Flow(_messages(session, tty=arguments["tty"]), session.kill), session
+    return Flow(_messages(session, tty=arguments["tty"]), session.kill, partial(take_input, session))
 
 
 def _messages(session: ExecSession, *, tty: bool) -> Iterator[bytes]:
     yield NOTHING_NEW
     try:
         for stream, data in session.output():
-            yield _message(**{stream: {"data": b64encode(data).decode()}})
+            yield _message(**{stream: {"data": data}})
         exit_code = _exit_code(session)
         for stream in ("stdout",) if tty else ("stdout", "stderr"):
             yield _message(**{stream: {"close": True}})
@@ -147,13 +150,14 @@ def _exit_code(session: ExecSession) -> int:
 
 
 def _message(**fields: Any) -> bytes:
-    return json.dumps(fields, separators=(",", ":")).encode()
+    """Bytes are written in base64."""
+    return msgspec.json.encode(fields)
 
 
-def take_input(session: ExecSession, text: str) -> None:
+def take_input(session: ExecSession, text: bytes) -> None:
     """Pass one WebSocket message to a command. Raises: BadRequest for an invalid message."""
     try:
-        message = json.loads(text or "{}")
+        message = msgspec.json.decode(text) or {}
         stdin, size = message.get("stdin") or {}, message.get("tty_size")
         if stdin.get("data"):
             session.write(b64decode(stdin["data"]))
@@ -161,7 +165,7 @@ def take_input(session: ExecSession, text: str) -> None:
             session.close_input()
         if size:
             session.resize(int(size.get("height", 0)), int(size.get("width", 0)))
-    except (ValueError, AttributeError, TypeError) as error:
+    except (msgspec.DecodeError, ValueError, AttributeError, TypeError) as error:
         raise BadRequest(f"invalid exec session message: {error}") from error
     except OSError:  # the command has just exited
         return

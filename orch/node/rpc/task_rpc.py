@@ -99,7 +99,7 @@ class ServersForTasks:
         agent = self._place_of(alloc_id).agent
         if not agent:
             raise NotFound("the node of the previous allocation is unknown")
-        flow = self._ask(agent, to_node.OPEN_SNAPSHOT, to_node.OfAlloc(alloc_id=alloc_id))
+        flow = self._ask(agent, to_node.OPEN_SNAPSHOT, to_node.OpenStream(alloc_id=alloc_id))
         try:
             while True:
                 parts = self._ask(agent, to_node.READ_STREAM, to_node.ReadStream(flow=flow, wait=READ_SECONDS))

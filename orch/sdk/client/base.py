@@ -338,7 +338,7 @@ class Frames:
         """Add a chunk, and yield the objects that it completes."""
         self._text += self._letters.decode(part)
         at = 0
-        while at < len(self._text):
+        while self._text.find("}", at) >= 0:
             if self._text[at].isspace():
                 at += 1
                 continue

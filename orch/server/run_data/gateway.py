@@ -1,4 +1,7 @@
-"""A server's chunk port: a thread for each connection, so that no chunk passes through the event loop."""
+"""A server's chunk port: a thread for each connection, so that no chunk passes through the event loop.
+
+The connection of a stream leaves its thread after the greeting.
+"""
 
 from __future__ import annotations
 
@@ -14,6 +17,7 @@ from typing import Any, Final, final
 import msgspec
 
 from orch.common.limits.slots import Slots
+from orch.common.rpc.stream_tickets import Tickets
 from orch.common.run_data import wire
 from orch.core.run_data import tickets
 from orch.core.run_data.protocol import Access
@@ -63,6 +67,7 @@ class Gateway:
         self._lanes = Lanes(_evict)
         self._slots: Slots[socket.socket] = Slots(Pool.CHUNK_CONNECTIONS, MAX_CONNECTIONS, _evict)
         self._is_closed = False
+        self.stream_tickets = Tickets(lambda: (self.host, self._listen()))
 
     def grant(self, space: str, client: str = "") -> Access:
         """A ticket for the chunks of a space. See `AskAccess.client`."""
@@ -77,7 +82,9 @@ class Gateway:
             try:
                 self._listener = wire.listen((self.host, self._port), MAX_CONNECTIONS)
             except OSError as error:
-                log.warning("run data takes a slower path, because run_data.port cannot be opened: %s", error)
+                log.warning(
+                    "run data and streams take a slower path, because run_data.port cannot be opened: %s", error
+                )
                 return 0
             threading.Thread(target=self._accept, args=(self._listener,), name="orch-chunk-port", daemon=True).start()
         return int(self._listener.getsockname()[1])
@@ -115,7 +122,10 @@ class Gateway:
     def _serve(self, plain: socket.socket, received: bytes) -> None:
         with plain, suppress(OSError, OverShare):
             try:
-                connection, space, client, deadline = self._greet(plain, received)
+                salt, ticket = wire.receive_greeting(plain, received)
+                if self.stream_tickets.redeem(plain, salt, ticket):
+                    return
+                connection, space, client, deadline = self._greet(plain, salt, ticket)
                 connection.is_late = lambda: time.monotonic() > deadline + OVERTIME_SECONDS
                 plain.settimeout(2 * wire.IDLE_SECONDS)
                 while True:
@@ -128,8 +138,7 @@ class Gateway:
                 self._slots.release(plain)
                 self._connections.discard(plain)
 
-    def _greet(self, plain: socket.socket, received: bytes) -> tuple[wire.Connection, str, str, float]:
-        salt, ticket = wire.receive_greeting(plain, received)
+    def _greet(self, plain: socket.socket, salt: bytes, ticket: bytes) -> tuple[wire.Connection, str, str, float]:
         if (opened := tickets.opened(self._secret, ticket)) is None:
             raise ConnectionError
         claims, key = opened

@@ -17,8 +17,8 @@ from tests.support.docker import PrivateDaemon
 from tests.support.threaded_cluster import threaded_cluster
 
 SIZES = {
-    "orch.common.rpc.streams.MAX_FLOWS": SLOTS,
-    "orch.node.rpc.forwards.MAX_PER_HOST": SLOTS,
+    "orch.node.rpc.stream_rpc.MAX_FLOWS": SLOTS,
+    "orch.node.rpc.stream_rpc.MAX_FORWARDS": SLOTS,
     "orch.server.run_data.gateway.MAX_CONNECTIONS": SLOTS,
     "orch.common.run_data.disk.RESERVED_BYTES": 10 * MIB,
     "orch.server.run_data.upkeep.LOW_BYTES": 0,

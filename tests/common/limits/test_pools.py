@@ -363,7 +363,7 @@ EXHAUST: dict[Pool, Callable[[Site], None]] = {
     Pool.FINISHED_ALLOCS: finished_allocs,
     Pool.SPOOL: spooled_logs,
     Pool.CLIENT_CONNECTIONS: client_connections,
-    Pool.TUNNELS: lambda site: leak_connections(site, Pool.TUNNELS, site.server.tunnels._slots),
+    Pool.TUNNELS: lambda site: leak_connections(site, Pool.TUNNELS, site.server.tunnels._tunnels._slots),
     Pool.CHUNK_CONNECTIONS: chunk_connections,
     Pool.CHUNK_TRANSFERS: chunk_transfers,
     Pool.BODY_MEMORY: body_memory,

@@ -1,107 +1,83 @@
-"""Streams from a host: bytes flow from a thread to a reader, with backpressure."""
-
-from __future__ import annotations
+"""The table of open streams, with messages as the carrier."""
 
 import asyncio
-import threading
-from collections.abc import Iterator
+import socket
 
 import pytest
 
-from orch.common.rpc.streams import MAX_WAITING, Flow, Streams
-from orch.model.errors import DriverError, NotFound, OrchError
-from orch.model.tenants.shares import Owner
-from tests.support.wait import TIMEOUT
+from orch.common.rpc import streams
+from orch.common.rpc.streams import Parts, SocketStream, Streams
+from orch.model.errors import NotFound
+from orch.model.tenants.shares import OverShare, Owner, Pool
+from tests.support.cluster import until
 
 
-async def read_all(flow: Flow) -> bytes:
-    data = b""
-    while True:
-        parts = await flow.take(5.0)
-        data += b"".join(parts.parts)
-        if parts.is_over:
-            return data
+@pytest.fixture
+async def table():
+    """A table with two slots. `open_for` returns a stream's ID, and the socket at its other end."""
+    table, sockets = Streams(Pool.STREAMS, 2), []
+
+    async def open_for(namespace="a", tell=lambda _: None):
+        near, far = socket.socketpair()
+        sockets.extend((near, far))
+        far.setblocking(False)
+
+        async def make():
+            return SocketStream(*await asyncio.open_connection(sock=near), "the test")
+
+        return await table.open(make, Owner(namespace), tell), far
+
+    table.open_for = open_for
+    yield table
+    table.close_all()
+    await asyncio.sleep(0)
+    for end in sockets:
+        end.close()
 
 
-def test_all_data_arrives_in_order_and_then_the_stream_ends() -> None:
-    async def run() -> bytes:
-        return await read_all(Flow(iter([b"one ", b"", b"two ", b"three"])))
+async def test_a_read_that_times_out_loses_nothing(table):
+    stream_id, far = await table.open_for()
+    assert await table.read(stream_id, 0) == Parts()
+    far.send(b"late")
+    far.close()
+    assert await table.read(stream_id) == Parts(parts=(b"late",))
+    assert await table.read(stream_id) == Parts(is_over=True)
 
-    assert asyncio.run(run()) == b"one two three"
+
+async def test_writes_that_time_out_arrive_in_order(table, monkeypatch):
+    stream_id, far = await table.open_for()
+    monkeypatch.setattr(streams, "WAIT_SECONDS", 0.001)
+    assert [await table.write(stream_id, data) for data in (bytes(4 << 20), b"last", b"", None)] == [False] * 4
+    received = bytearray()
+    while data := await asyncio.get_running_loop().sock_recv(far, 1 << 20):
+        received += data
+    assert received == bytes(4 << 20) + b"last"
 
 
-def test_a_stream_whose_source_fails_immediately_is_not_opened() -> None:
-    def broken() -> Iterator[bytes]:
+async def test_a_stream_without_messages_is_closed(table, monkeypatch):
+    monkeypatch.setattr(streams, "IDLE_SECONDS", 0.01)
+    stream_id, _ = await table.open_for()
+    await until(lambda: not table)
+    with pytest.raises(NotFound, match="is closed"):
+        await table.read(stream_id)
+
+
+async def test_a_stream_that_fails_to_open_takes_no_slot(table):
+    async def broken():
         raise NotFound("no such file")
-        yield b""
 
-    async def run() -> None:
-        flows = Streams()
+    for _ in range(3):
         with pytest.raises(NotFound, match="no such file"):
-            await flows.open(lambda: Flow(broken()), Owner())
-        with pytest.raises(NotFound, match="is closed"):
-            flows.flow("1")
-
-    asyncio.run(run())
+            await table.open(broken, Owner())
+    assert not table
 
 
-def test_a_later_failure_is_raised_after_the_data() -> None:
-    def half() -> Iterator[bytes]:
-        yield b"begun"
-        raise DriverError("the task ended")
-
-    async def run() -> list[object]:
-        flow = Flow(half())
-        seen: list[object] = []
-        try:
-            while True:
-                seen += (await flow.take(5.0)).parts
-        except OrchError as error:
-            seen.append(str(error))
-        return seen
-
-    assert asyncio.run(run()) == [b"begun", "the task ended"]
-
-
-def test_a_slow_reader_applies_backpressure_to_the_source() -> None:
-    made = 0
-
-    def endless() -> Iterator[bytes]:
-        nonlocal made
-        while True:
-            made += 1
-            yield b"x" * (MAX_WAITING // 4)
-
-    async def run() -> None:
-        flow = Flow(endless())
-        await flow.begun()
-        while made < 4:
-            await asyncio.sleep(0.001)
-        assert made <= 5, "no more than the buffer holds was made before anybody read"
-        await flow.take(5.0)
-        while made < 8:
-            await asyncio.sleep(0.001)
-        flow.close()
-
-    asyncio.run(asyncio.wait_for(run(), TIMEOUT))
-
-
-def test_closing_a_stream_stops_and_releases_a_blocked_source() -> None:
-    stopped, freed = threading.Event(), threading.Event()
-
-    def blocking() -> Iterator[bytes]:
-        try:
-            yield b""
-            stopped.wait(2 * TIMEOUT)
-            yield b"late"
-        finally:
-            freed.set()
-
-    async def run() -> None:
-        flows = Streams()
-        flow_id = await flows.open(lambda: Flow(blocking(), stopped.set), Owner())
-        flows.close(flow_id)
-        flows.close(flow_id)
-
-    asyncio.run(run())
-    assert freed.wait(TIMEOUT)
+async def test_the_reader_of_a_stream_that_gives_way_gets_the_reason(table):
+    told = []
+    await table.open_for()
+    newest, _ = await table.open_for(tell=told.append)
+    reading = asyncio.create_task(table.read(newest), eager_start=True)
+    await table.open_for("b")
+    with pytest.raises(OverShare) as raised:
+        await reading
+    assert told == [raised.value]

@@ -63,8 +63,10 @@ def servers_of(world, group_loop=None):
     return Servers(("server-1",), RayPeers(lambda _: handle))
 
 
-@pytest.mark.parametrize("has_group", [True, False])
-async def test_a_tunnel_carries_bodies_in_both_directions(single, group_loop, monkeypatch, has_group):
+@pytest.mark.parametrize(("has_group", "has_port"), [(True, False), (False, False), (False, True)])
+async def test_a_tunnel_carries_bodies_in_both_directions(single, group_loop, monkeypatch, has_group, has_port):
+    if not has_port:
+        monkeypatch.setattr(single.parts.server.run_data.gateway.stream_tickets, "_address", lambda: ("", 0))
     tunnels = TunnelListeners(servers_of(single, group_loop if has_group else None))
     listener = socket.create_server(("127.0.0.1", 0))
     client = Client(f"http://127.0.0.1:{listener.getsockname()[1]}")
@@ -81,7 +83,7 @@ async def test_a_tunnel_carries_bodies_in_both_directions(single, group_loop, mo
 
     await asyncio.to_thread(round_trip)
     await tunnels.release(listener)
-    assert (counter.beyond_streaming() < 2 * MIB) == has_group, counter.on_loop
+    assert (counter.beyond_streaming() < 2 * MIB) == (has_group or has_port), counter.on_loop
 
 
 async def test_chunks_in_messages_are_decoded_and_encoded_beside_the_loop(single, group_loop, monkeypatch):

@@ -148,7 +148,7 @@ def test_the_store_replaces_a_bad_peer(hosts, monkeypatch, caplog, fault, reason
             ended.wait(0.02)
             connection.send(wire.Header(error=requests.PENDING))
         elif fault == "slow":
-            header = connection._seal(msgspec.msgpack.encode(wire.Header()))
+            header = connection.cipher.encrypt(msgspec.msgpack.encode(wire.Header()))
             connection.socket.sendall(len(header).to_bytes(4) + header + MIB.to_bytes(4))
             while not ended.wait(0.01):
                 connection.socket.sendall(b"x")

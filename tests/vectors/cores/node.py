@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 from typing import Any
 
@@ -118,7 +119,7 @@ def _check_frames(case: Case) -> str | None:
                 frames = framer.tick(now)
             case _:
                 frames = framer.close()
-        have = [frame.to_json() for frame in frames]
+        have = [json.loads(frame.encoded()) for frame in frames]
         want = [frame["json"] for frame in expect["frames"]]
         if have != want:
             return f"step {number}: {have}, want {want}"

@@ -12,6 +12,8 @@ from typing import Final, final
 
 from aiohttp import web
 
+from orch.common.protocols import to_node
+from orch.common.rpc.streams import batches_of
 from orch.core.run_data.chunks import SMALL_BYTES
 from orch.model.errors import OrchError
 from orch.model.method import Method
@@ -19,7 +21,8 @@ from orch.model.tenants.shares import CLOSED_EVENT, INTERRUPTED_EVENT, OverShare
 from orch.model.work import WorkClass
 from orch.server.api.encoding.responses import FAST, GZIP
 from orch.server.api.http import callers
-from orch.server.api.http.node_proxy import A, Sender, batches_of, opened
+from orch.server.api.http.node_proxy import Sender
+from orch.server.api.http.node_streams import opened
 from orch.server.api.http.pacing import TURN_BYTES, transfer_turn
 from orch.server.server import Server
 
@@ -95,15 +98,15 @@ async def send_parts(
     return await download.end()
 
 
-async def relay(
+async def relay[A: to_node.OpenStream](
     server: Server, request: web.Request, node_id: str, method: Method[A, str], wanted: A, headers: Mapping[str, str]
 ) -> web.StreamResponse:
     """Relay a node's stream. Raises: OrchError when the stream cannot start."""
-    async with opened(server, node_id, method, wanted) as flow:
+    async with opened(server, node_id, method, wanted) as stream:
         download = Download(request, headers)
         await download.begin()
         try:
-            async for batch in batches_of(server, node_id, flow):
+            async for batch in batches_of(stream):
                 await download.send_batch(batch)
         except OverShare as reason:
             if "follow" in wanted and not wanted.get("plain"):  # the response consists of frames

@@ -1,17 +1,17 @@
-"""Calls from handlers to nodes: choosing the node, reading its streams, and streaming HTTP responses."""
+"""Calls from handlers to nodes: choosing the node, and streaming HTTP responses."""
 
 from __future__ import annotations
 
 import asyncio
 import socket
 import zlib
-from collections.abc import AsyncIterator, Awaitable, Mapping
-from contextlib import asynccontextmanager
-from typing import Final, TypeVar
+from collections.abc import Awaitable, Mapping
+from typing import Final
 
 from aiohttp import web
 
 from orch.common.protocols import to_node
+from orch.common.rpc.streams import CALL_SECONDS
 from orch.common.rpc.tunnels import TUNNEL_NODE
 from orch.core.state.rows.prefixes import ID_LENGTH
 from orch.model.errors import BadRequest, NotFound, UserError
@@ -22,10 +22,6 @@ from orch.server.api.encoding.responses import FAST, GZIP
 from orch.server.api.http.query import Query, Rejected
 from orch.server.server import Server
 
-A = TypeVar("A", bound=to_node.OfAlloc)
-
-READ_WAIT: Final = 20.0
-"""Seconds that one call to a node waits for more data of a stream."""
 WRITE_SECONDS: Final = 30.0
 """How long a client may take to read pending data before it is disconnected."""
 HOSTNAME: Final = "unique.hostname"
@@ -33,7 +29,7 @@ HOSTNAME: Final = "unique.hostname"
 
 async def ask_host[Q, R](server: Server, node_id: str, method: Method[Q, R], request: Q) -> R:
     """Call a node's agent. Raises: the agent's error, NotFound when the agent is gone."""
-    return await server.rpc.call_node(node_id, method, request, timeout=READ_WAIT + 10)
+    return await server.rpc.call_node(node_id, method, request, timeout=CALL_SECONDS)
 
 
 def node_of_alloc(server: Server, alloc_id: str) -> str:
@@ -78,34 +74,6 @@ def local_node(server: Server) -> Node | None:
     return min(
         own, key=lambda one: (one.attributes.get(AGENT_ATTRIBUTE) != agent, one.status == DOWN, one.id), default=None
     )
-
-
-@asynccontextmanager
-async def opened[Q](server: Server, node_id: str, method: Method[Q, str], wanted: Q) -> AsyncIterator[str]:
-    """Open a node's stream for the duration of the block, and yield its ID."""
-    flow = await ask_host(server, node_id, method, wanted)
-    try:
-        yield flow
-    finally:
-        closing = asyncio.ensure_future(ask_host(server, node_id, to_node.CLOSE_STREAM, to_node.OfStream(flow=flow)))
-        closing.add_done_callback(lambda done: done.cancelled() or done.exception())
-
-
-async def batches_of(server: Server, node_id: str, flow: str) -> AsyncIterator[tuple[bytes, ...]]:
-    """The parts of each read of a stream, until the stream finishes. Raises: the OrchError that stopped the stream."""
-    while True:
-        parts = await ask_host(server, node_id, to_node.READ_STREAM, to_node.ReadStream(flow=flow, wait=READ_WAIT))
-        if parts.parts:
-            yield parts.parts
-        if parts.is_over:
-            return
-
-
-async def parts_of(server: Server, node_id: str, flow: str) -> AsyncIterator[bytes]:
-    """As `batches_of`, one part at a time."""
-    async for batch in batches_of(server, node_id, flow):
-        for part in batch:
-            yield part
 
 
 def framed(data: bytes) -> bytes:

@@ -10,12 +10,15 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any, Final, TypedDict
 
 import msgspec
 from aiohttp import WSCloseCode, WSMsgType, web
 
 from orch.common.protocols import to_node
+from orch.common.rpc.streams import Stream, batches_of
+from orch.common.tasks import end_tasks
 from orch.model.errors import BadRequest, Forbidden, NotFound, OrchError, UserError
 from orch.model.jobs.job import Task
 from orch.model.jobs.mapped_user import mapped_user
@@ -25,7 +28,8 @@ from orch.model.work import WorkClass
 from orch.server.api.encoding.json_text import read_json
 from orch.server.api.encoding.numbers import bool_param
 from orch.server.api.http.cors import check_tokenless
-from orch.server.api.http.node_proxy import ask_host, node_of_alloc, opened, parts_of
+from orch.server.api.http.node_proxy import ask_host, node_of_alloc
+from orch.server.api.http.node_streams import opened
 from orch.server.api.http.permissions import EXEC, READ_STACKS
 from orch.server.api.http.query import Query, Rejected
 from orch.server.api.http.routes import call, raw
@@ -144,8 +148,8 @@ async def _session(
             raise BadRequest("pass the task's name as the parameter task")
         node_id = node_of_alloc(server, alloc_id)
         _check_user(server, query, alloc_id)
-        async with opened(server, node_id, to_node.OPEN_EXEC, to_node.Exec(alloc_id=alloc_id, **arguments)) as flow:
-            await _talk(server, node_id, flow, socket)
+        async with opened(server, node_id, to_node.OPEN_EXEC, to_node.Exec(alloc_id=alloc_id, **arguments)) as stream:
+            await _talk(stream, socket)
     except ConnectionError:
         return socket
     except OrchError as error:
@@ -166,28 +170,24 @@ def _names_token(handshake: str) -> bool:
         return False
 
 
-async def _talk(server: Server, node_id: str, flow: str, socket: web.WebSocketResponse) -> None:
-    """Relay both directions until the command exits or the client disconnects."""
+async def _talk(stream: Stream, socket: web.WebSocketResponse) -> None:
+    """Relay both directions until the command exits or the client disconnects. Raises: OrchError, ConnectionError."""
 
     async def listen() -> None:
         async for message in socket:
-            if message.type is WSMsgType.TEXT and json.loads(message.data or "{}"):
-                await ask_host(server, node_id, to_node.WRITE_STREAM, to_node.WriteStream(flow=flow, text=message.data))
+            if message.type is WSMsgType.TEXT and message.data:
+                with suppress(NotFound):  # the stream is closed, and `speak` still has its last output
+                    await stream.write((message.data.encode(),))
+        raise ConnectionError("the client left")
 
     async def speak() -> None:
-        async for part in parts_of(server, node_id, flow):
-            await socket.send_str(part.decode())
+        async for batch in batches_of(stream):
+            for part in batch:
+                await socket.send_frame(part, WSMsgType.TEXT)
 
     speaking, listening = asyncio.create_task(speak()), asyncio.create_task(listen())
     try:
         await asyncio.wait((speaking, listening), return_when=asyncio.FIRST_COMPLETED)
-        if not speaking.done():
-            if (error := listening.exception()) is not None and not isinstance(error, NotFound):
-                raise BadRequest(str(error)) from error
-            if listening.exception() is None:
-                raise ConnectionError("the client left")
-        await speaking
+        await (speaking if speaking.done() else listening)
     finally:
-        speaking.cancel()
-        listening.cancel()
-        await asyncio.gather(speaking, listening, return_exceptions=True)
+        await end_tasks((speaking, listening))

@@ -10,6 +10,7 @@ from typing import Any, Final, Literal
 from aiohttp import web
 
 from orch.common.protocols import to_node
+from orch.common.rpc.streams import batches_of
 from orch.core.operations.preconditions import ALLOCATION
 from orch.core.operations.type_errors import wrong_type
 from orch.model import responses
@@ -22,7 +23,8 @@ from orch.server.api.encoding.numbers import bool_param, int_param
 from orch.server.api.encoding.responses import TEXT, json_response, text_response
 from orch.server.api.http.downloads import Download, relay
 from orch.server.api.http.if_match import check_first, if_match_param
-from orch.server.api.http.node_proxy import ask_alloc, ask_host, batches_of, chosen_node, node_of_alloc, opened
+from orch.server.api.http.node_proxy import ask_alloc, ask_host, chosen_node, node_of_alloc
+from orch.server.api.http.node_streams import opened
 from orch.server.api.http.permissions import NODE_READ, NODE_WRITE, PUBLIC, READ_FILES, of_alloc
 from orch.server.api.http.query import Query, Rejected
 from orch.server.api.http.routes import ANY_METHOD, ApiResponse, call, raw
@@ -93,10 +95,10 @@ async def _content(server: Server, query: Query, request: web.Request) -> web.St
     node_id = node_of_alloc(server, alloc_id)
     whole = None if limit <= 0 else limit
     wanted = to_node.FileRange(alloc_id=alloc_id, path=query.text("path"), offset=offset, limit=whole)
-    async with opened(server, node_id, to_node.OPEN_CONTENT, wanted) as flow:
+    async with opened(server, node_id, to_node.OPEN_CONTENT, wanted) as stream:
         download: Download | None = None
         try:
-            async for batch in batches_of(server, node_id, flow):
+            async for batch in batches_of(stream):
                 if download is None:
                     download = Download(request, {"Content-Type": safe_type(batch[0]), **NO_SCRIPTS})
                     await download.begin()
@@ -321,7 +323,7 @@ async def snapshot(server: Server, query: Query, request: web.Request) -> web.St
         request,
         node_of_alloc(server, alloc_id),
         to_node.OPEN_SNAPSHOT,
-        to_node.OfAlloc(alloc_id=alloc_id),
+        to_node.OpenStream(alloc_id=alloc_id),
         headers,
     )
 

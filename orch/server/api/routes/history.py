@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import AsyncGenerator, Iterator, Mapping
 from contextlib import aclosing, suppress
 from typing import Any, Final
@@ -230,7 +229,7 @@ async def _parts(content: AsyncGenerator[tuple[int, Buffer]], tail: LogTail, *, 
 def _frames(file: str, offset: int, data: Buffer) -> Iterator[bytes]:
     for start in range(0, len(data), FRAME_SIZE):
         piece = bytes(data[start : start + FRAME_SIZE])
-        yield json.dumps(Frame(offset + start + len(piece), piece, file).to_json()).encode()
+        yield Frame(offset + start + len(piece), piece, file).encoded()
 
 
 async def _check_task(server: Server, row: JobHistory, alloc_id: str, task: str) -> None:

@@ -11,10 +11,11 @@ from typing import Final
 from aiohttp import web
 
 from orch.common.protocols import to_node
+from orch.common.rpc.streams import batches_of
 from orch.model.allocs.alloc import Allocation
 from orch.model.errors import BadRequest, NotFound, OrchError
 from orch.server.api.http.downloads import SMALL_BATCH, Download
-from orch.server.api.http.node_proxy import opened, parts_of
+from orch.server.api.http.node_streams import opened
 from orch.server.api.http.permissions import spaces
 from orch.server.api.http.query import Query
 from orch.server.api.http.routes import raw
@@ -54,9 +55,9 @@ async def gang_log(server: Server, query: Query, request: web.Request) -> web.St
             plain=True,
         )
         try:
-            async with opened(server, alloc.node_id, to_node.OPEN_LOGS, wanted) as flow:
-                async for part in parts_of(server, alloc.node_id, flow):
-                    await updates.put((alloc.id, part))
+            async with opened(server, alloc.node_id, to_node.OPEN_LOGS, wanted) as stream:
+                async for batch in batches_of(stream):
+                    await updates.put((alloc.id, b"".join(batch)))
         except OrchError as error:
             await updates.put((alloc.id, error))
 

@@ -8,6 +8,7 @@ from contextlib import suppress
 from typing import Final
 
 from orch.common.protocols import to_node
+from orch.common.rpc.streams import batches_of
 from orch.core.broker.demand import gpus_of
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.workloads.job_history import history_of_alloc, holds
@@ -20,7 +21,8 @@ from orch.model.jobs.job_history import HISTORY, LogTail
 from orch.model.nodes.node import DOWN
 from orch.model.runs.summary import LogEnd, Resources
 from orch.model.runs.usage import LiveUsage, highest
-from orch.server.api.http.node_proxy import ask_host, opened, parts_of
+from orch.server.api.http.node_proxy import ask_host
+from orch.server.api.http.node_streams import opened
 from orch.server.api.runs.text import lines_of
 from orch.server.api.summaries.workload import log_task
 from orch.server.server import Server
@@ -59,9 +61,9 @@ async def _tail(server: Server, alloc: Allocation, task: str, kind: str) -> byte
         with suppress(OrchError, TimeoutError):
             async with (
                 asyncio.timeout(RESPONSE_SECONDS),
-                opened(server, alloc.node_id, to_node.OPEN_LOGS, wanted) as flow,
+                opened(server, alloc.node_id, to_node.OPEN_LOGS, wanted) as stream,
             ):
-                return b"".join([part async for part in parts_of(server, alloc.node_id, flow)])[-TAIL_BYTES:]
+                return b"".join([part async for batch in batches_of(stream) for part in batch])[-TAIL_BYTES:]
     row = history_of_alloc(server.state(), alloc.id)
     pieces = [piece for piece in (row.logs if row else ()) if holds(piece, alloc.id)]
     tails = None

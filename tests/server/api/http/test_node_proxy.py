@@ -42,7 +42,7 @@ def test_followed_logs_stream_and_exec_is_interactive(tmp_path: Path) -> None:
             assert lines[:2] == [b"begun\n", b"line 1\n"]
             assert lines[-1] == b"line 11\n"
             await _talk(session, alloc_id)
-            flows = cluster.nodes["n1"]._host_rpc._flows._flows  # no public API lists the open streams
+            flows = cluster.nodes["n1"]._host_rpc.streams.flows  # no public API lists the open streams
             await until(lambda: not flows)
 
     asyncio.run(run())
