@@ -62,12 +62,19 @@ class Output:
 
     def write(self, text: str) -> int:
         """Write text, escaping control characters and characters that the stream's encoding lacks."""
-        safe = escaped(text).replace(_MARK, "\x1b[")
-        if not safe.isascii():
-            encoding = self._stream.encoding or "utf-8"
-            safe = safe.encode(encoding, "backslashreplace").decode(encoding)
-        self._send(self._stream.write, safe)
+        self._send(self._stream.write, self._safe(text))
         return len(text)
+
+    def encoded(self, text: str) -> bytes:
+        """What `write` would write, as bytes for `write_raw`."""
+        return self._safe(text).encode(self._stream.encoding or "utf-8")
+
+    def _safe(self, text: str) -> str:
+        safe = escaped(text).replace(_MARK, "\x1b[")
+        if safe.isascii():
+            return safe
+        encoding = self._stream.encoding or "utf-8"
+        return safe.encode(encoding, "backslashreplace").decode(encoding)
 
     def write_raw(self, data: bytes) -> None:
         """Write bytes unchanged: task logs, file contents and exec sessions."""

@@ -88,22 +88,23 @@ def lines_of(chunks: Iterable[bytes], ends: re.Pattern[bytes] = LINE_END) -> Ite
     yield from filter(None, (bytes(rest),))
 
 
-def live_lines(chunks: Iterable[bytes]) -> Iterator[bytes]:
-    """As `lines_of`, but each line ends with a newline. A line that a carriage return redraws, such as a progress bar,
-    comes in pieces as they arrive.
+def line_blocks(chunks: Iterable[bytes], *, is_live: bool = True) -> Iterator[bytes]:
+    """A log in blocks of whole lines, each line with its newline. An unfinished line is the last, also before an error.
+
+    With `is_live`, a line that a carriage return redraws, such as a progress bar, comes in pieces as they arrive.
     """
     rest = bytearray()
     is_redrawn = False
     error = None
     try:
         for chunk in chunks:
-            *lines, unfinished = chunk.split(b"\n")
-            for line in lines:
-                yield bytes(rest) + line + b"\n"
+            lines, newline, unfinished = chunk.rpartition(b"\n")
+            if newline:
+                yield b"".join((rest, lines, newline))
                 rest.clear()
                 is_redrawn = False
             # A final carriage return may be the first half of a Windows line end.
-            is_redrawn = is_redrawn or b"\r" in (rest[-1:] + unfinished)[:-1]
+            is_redrawn = is_redrawn or (is_live and b"\r" in (rest[-1:] + unfinished)[:-1])
             rest += unfinished
             if is_redrawn and rest:
                 yield bytes(rest)

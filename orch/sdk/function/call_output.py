@@ -12,7 +12,7 @@ from itertools import islice, takewhile
 from typing import Final, Protocol, Self, final
 
 from orch.model.errors import NotFound, OrchError, SystemFailure
-from orch.sdk.client.logs import follow_all, live_lines, log_frames
+from orch.sdk.client.logs import follow_all, line_blocks, log_frames
 from orch.sdk.client.sync_client import Client
 from orch.sdk.jobs.job_text import command_for
 from orch.sdk.jobs.log_position import LogPosition
@@ -159,7 +159,7 @@ class CallOutput:
             frames = log_frames(self._job.client, *log[0], log[1], follow=True)
             try:
                 chunks = position.new_bytes(takewhile(lambda _: not self._is_closed, frames))
-                yield from map(decoder.decode, live_lines(chunks))
+                yield from map(decoder.decode, line_blocks(chunks))
                 break
             except SystemFailure, NotFound:  # a node whose agent is restarting is not found
                 if is_last_try:

@@ -5,7 +5,10 @@ import pytest
 import orch
 from orch.cli.commands.job import logs
 from orch.cli.display.terminal import Output
+from orch.model.errors import Unavailable
 from orch.sdk.client.logs import ARCHIVE_UNREADABLE, IN_ARCHIVE
+from orch.sdk.script import attached_output
+from orch.sdk.script.attached_output import AttachedOutput
 from tests.cli.commands.responses import respond, with_fields
 from tests.support.cases import cases
 from tests.support.cli import use_terminal
@@ -81,6 +84,23 @@ def test_following_starts_at_the_tail_and_ends_with_the_job(member, tmp_path, mo
     assert member("logs -f -stdout -n 1 talk").out == "last\nnew\n"
 
 
+def test_following_continues_after_an_outage_and_ends_without_a_poll(member, tmp_path, monkeypatch):
+    script = f"echo old; until [ -e {tmp_path}/seen ]; do sleep 0.02; done; echo new"
+    member.submit("talk", shell_task(script), Type="batch")
+    frames = attached_output.log_frames
+
+    def interrupted(*source, **params):
+        monkeypatch.setattr(attached_output, "log_frames", frames)
+        yield next(frame for frame in frames(*source, **params) if frame.get("Data"))
+        (tmp_path / "seen").touch()
+        raise Unavailable("the node's agent restarts")
+
+    monkeypatch.setattr(attached_output, "log_frames", interrupted)
+    monkeypatch.setattr(attached_output, "PAUSE_SECONDS", 0)
+    monkeypatch.setattr(logs, "DISCOVERY_SECONDS", 3600)
+    assert member("logs -f -stdout talk").out == "old\nnew\n"
+
+
 def test_no_argument_means_the_own_latest_run(member):
     assert "You have no recent run" in member("logs", code=1).err
     member.queue("older")
@@ -107,6 +127,7 @@ def given(member, monkeypatch):
         member.submit("talk", **{"Type": "batch", "NodePool": "empty", **fields})
         respond(monkeypatch, "/v1/job/talk/allocations", list(allocs))
         monkeypatch.setattr(logs, "log_chunks", lambda _, alloc_id, *__, **___: chunks or [f"{alloc_id}\n".encode()])
+        monkeypatch.setattr(AttachedOutput, "read", lambda _, source, kind: logs.log_chunks(None, source[0]))
 
     return give
 
@@ -130,6 +151,12 @@ def test_a_redrawn_line_repeats_its_prefix_only_on_a_terminal(member, given, mon
     assert member("job logs -f -stdout talk").out == f"g[0] t | 1%\r{again}2%\r{again}3%\r\ng[0] t | done\n"
 
 
+def test_each_line_of_a_block_has_the_coloured_prefix(member, given):
+    given(alloc("a"), chunks=[b"one\n\ntw", b"o\nthree"])
+    prefix = "\x1b[36mg[0] t |\x1b[0m "
+    assert member("job logs -force-color -stdout talk").out == f"{prefix}one\n{prefix}\n{prefix}two\n{prefix}three\n"
+
+
 def test_a_log_whose_start_is_in_an_unreadable_archive_is_an_error(member, given):
     given(alloc("a"), chunks=[ARCHIVE_UNREADABLE, b"end\n"])
     shown = member("logs -stdout talk", code=1)
@@ -146,6 +173,7 @@ def test_following_outlasts_the_allocations_until_the_state_has_finished_for(mem
         return len(asked) >= 2 or has_ended(state)
 
     monkeypatch.setattr(logs, "DISCOVERY_SECONDS", 0)
+    monkeypatch.setattr(logs._Streams, "_notice_end", lambda _: None)
     monkeypatch.setattr(logs, "_has_ended", finishes_at_the_second_poll)
     assert member("job logs -f -stdout talk").out.endswith(" | a\n") and len(asked) == 2
 

@@ -7,8 +7,10 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from functools import partial
-from typing import Final
+from contextlib import suppress
+from dataclasses import replace
+from functools import cached_property, partial
+from typing import TYPE_CHECKING, Final
 
 from orch.cli.command import Call, command, option, switch
 from orch.cli.commands.alloc.logs import tail_of, warn_of_gap
@@ -22,23 +24,18 @@ from orch.model.errors import NotFound, OrchError
 from orch.model.jobs.state import Goal, Reach, State
 from orch.sdk.client import api
 from orch.sdk.client.base import BUSY_SECONDS
-from orch.sdk.client.logs import (
-    IN_ARCHIVE,
-    follow_all,
-    is_archive_marker,
-    lines_of,
-    live_lines,
-    log_chunks,
-    previous_attempts,
-)
+from orch.sdk.client.logs import ARCHIVE_UNREADABLE, IN_ARCHIVE, follow_all, line_blocks, log_chunks, previous_attempts
 from orch.sdk.jobs.job_text import goal_of
+
+if TYPE_CHECKING:
+    from orch.sdk.script.attached_output import AttachedOutput
 
 COLOURS: Final = ("36", "32", "33", "35", "34", "96", "92", "93", "95", "94")
 KINDS: Final = ("stdout", "stderr")
 TERMINAL: Final = ("complete", "failed", "lost")
 POLL: Final = "2s"
 DISCOVERY_SECONDS: Final = 1.0
-"""The interval at which a follower looks for new tasks."""
+"""The interval at which a follower looks for further tasks. The first task and the job's end are noticed at once."""
 PARALLEL_READS: Final = 16
 """Limit on concurrent reads of logs that are not followed."""
 REDRAW: Final = re.compile(rb"\r(?!\n)")
@@ -200,13 +197,14 @@ class _Streams:
         self._is_tail = is_tail
         self._has_prefixes = True
         self._attempt_of: dict[str, str] = {}
-        self._streams: dict[Key, tuple[str, bool]] = {}
+        self._streams: dict[Key, tuple[bytes, bool]] = {}
         """The prefix of each stream's lines, and whether the stream is followed."""
         self._previous: dict[tuple[str, str], str] = {}
         self._slots = threading.Semaphore(PARALLEL_READS)
         self._errors: dict[str, OrchError] = {}
         self._ended_replicas: list[responses.AllocationListStub] = []
         self._labelled = _attempts
+        self._over = threading.Event()
 
     def add_ended_replicas(self) -> None:
         """Also print the logs of an endpoint's replicas that only history has."""
@@ -237,17 +235,49 @@ class _Streams:
 
     def run(self, *, follows: bool) -> None:
         """Print until every stream has ended and, when following, the job has finished."""
-        lines = follow_all(lambda: self._discover(follows), self._lines, DISCOVERY_SECONDS, after=self._last_attempt)
+        try:
+            if follows:
+                threading.Thread(target=self._notice_end, daemon=True).start()
+                self._attached.await_start()
+            discover = partial(self._discover, follows)
+            self._print(
+                follow_all(discover, self._blocks, DISCOVERY_SECONDS, after=self._last_attempt, ended=self._over)
+            )
+        finally:
+            self._over.set()
+
+    @cached_property
+    def _attached(self) -> AttachedOutput:
+        """The follower of `orch run`, which continues after an outage."""
+        from orch.sdk.jobs.handle import JobHandle  # a read that does not follow is faster without the import
+        from orch.sdk.script.attached_output import AttachedOutput
+
+        return AttachedOutput(JobHandle(self._call.client, self._job_id), self._over, lambda _: None, lambda _: None)
+
+    def _notice_end(self) -> None:
+        request, index = api.get_state_job(self._job_id), 0
+        with suppress(OrchError):  # `_discover` reports an error, and also finds the end
+            while not self._over.is_set():
+                state, meta = request.exchange(self._call.client, index=index, wait=POLL)
+                index = meta.index
+                if _has_ended(state):
+                    self._over.set()
+
+    def _print(self, blocks: Iterator[tuple[Key, bytes]]) -> None:
         unfinished, attempt = None, ""
-        for key, piece in lines:
+        for key, block in blocks:
             if not self._has_prefixes and attempt != (attempt := self._attempt_of[key[0]]) and attempt:
                 self._call.warn(self._call.colour(f"--- {attempt.strip(' ()')} ---", "2"))
             prefix, is_followed = self._streams[key]
+            start = b""
             if key != unfinished:
-                self._call.stdout.write(f"\n{prefix}" if unfinished else prefix)
-            frames = REDRAW.split(piece) if is_followed and self._call.is_terminal else [piece]
-            self._call.stdout.write_raw(f"\r{prefix}".encode().join(frames))
-            unfinished = None if piece.endswith(b"\n") else key
+                start = b"\n" + prefix if unfinished else prefix
+            if prefix:
+                block = block[:-1].replace(b"\n", b"\n" + prefix) + block[-1:]
+            if prefix and is_followed and self._call.is_terminal:
+                block = (b"\r" + prefix).join(REDRAW.split(block))
+            self._call.stdout.write_raw(start + block)
+            unfinished = None if block.endswith(b"\n") else key
 
     def _last_attempt(self, key: Key) -> Key:
         alloc_id, task, kind = key
@@ -261,6 +291,8 @@ class _Streams:
         with self._call.trying("Error: cannot list the job allocations"):
             is_over = not follows or _has_ended(self._call.send(api.get_state_job(self._job_id)))
             found = self._call.read(api.get_job_allocations(self._job_id))
+        if is_over:
+            self._over.set()
         by_id = {one["ID"]: one for one in (*self._ended_replicas, *found)}
         found = [one for one in by_id.values() if one["JobVersion"] >= self._version]
         self._previous = previous_attempts(found)
@@ -288,24 +320,25 @@ class _Streams:
         prefix = self._call.colour(f"{name} {task}{attempt} |", colour) + " " if self._has_prefixes else ""
         for kind in self._kinds:
             if (key := (alloc["ID"], task, kind)) not in self._streams:
-                self._streams[key] = prefix, follows
+                self._streams[key] = self._call.stdout.encoded(prefix), follows
                 if not follows:
                     self._slots.acquire()
                 yield key
 
-    def _lines(self, key: Key) -> Iterator[tuple[Key, bytes]]:
+    def _blocks(self, key: Key) -> Iterator[tuple[Key, bytes]]:
         _, follows = self._streams[key]
         on_gap = partial(warn_of_gap, self._call, *key)
         try:
             if self._is_tail:
                 chunks = tail_of(self._call, *key, follow=follows)
+            elif follows:
+                chunks = replace(self._attached, on_gap=on_gap).read(key[:2], key[2])
             else:
-                chunks = log_chunks(self._call.client, *key, on_gap=on_gap, follow=follows)
-            pieces = live_lines(chunks) if follows else (line + b"\n" for line in lines_of(chunks))
-            for number, piece in enumerate(pieces):
-                if number == 0 and is_archive_marker(piece[:-1]):
+                chunks = log_chunks(self._call.client, *key, on_gap=on_gap)
+            for number, block in enumerate(line_blocks(chunks, is_live=follows)):
+                if number == 0 and block.startswith(ARCHIVE_UNREADABLE):
                     self._errors[key[0]] = OrchError(IN_ARCHIVE)
-                yield key, piece
+                yield key, block
         except OrchError as error:
             self._errors[key[0]] = error
         if not follows:
