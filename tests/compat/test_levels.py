@@ -11,6 +11,7 @@ from scripts.level_schema import REQUIRED, read_pin, release_in_progress, sent, 
 
 DROPPED_MESSAGES = {
     "model.scheduling.bundle.EvalBundle.older_deployments",  # 0.6.0 neither sets nor reads it
+    "to_node.OPEN_SNAPSHOT",  # its request has another type name, with the same field and an optional ticket
     "to_server.OPEN_TUNNEL",  # a node of 0.6.0 sends it only to a server that lacks OPEN_NODE_TUNNEL
 }
 """The messages and fields of the previous release's pin that this release lacks. Each needs a reason why the previous

@@ -28,9 +28,13 @@ def serve(request, monkeypatch):
     """Handles a request with the messages of an async generator."""
 
     async def local(request, output):
+        async def read():
+            data = await anext(output, None)
+            return () if data is None else (data,)
+
+        stream = SimpleNamespace(read=read, write=AsyncMock())
         monkeypatch.setattr(alloc_exec, "node_of_alloc", Mock())
-        monkeypatch.setattr(alloc_exec, "opened", lambda *_: nullcontext())
-        monkeypatch.setattr(alloc_exec, "parts_of", lambda *_: output)
+        monkeypatch.setattr(alloc_exec, "opened", lambda *_: nullcontext(stream))
         command = {"task": "t", "tty": False, "command": []}
         return await alloc_exec._session(Mock(), Mock(), request, "", lambda: command)
 
