@@ -148,7 +148,10 @@ async def _session(
             raise BadRequest("pass the task's name as the parameter task")
         node_id = node_of_alloc(server, alloc_id)
         _check_user(server, query, alloc_id)
-        async with opened(server, node_id, to_node.OPEN_EXEC, to_node.Exec(alloc_id=alloc_id, **arguments)) as stream:
+        start = to_node.Exec(
+            alloc_id=alloc_id, task=arguments["task"], tty=arguments["tty"], command=arguments["command"]
+        )
+        async with opened(server, node_id, to_node.OPEN_EXEC, start) as stream:
             await _talk(stream, socket)
     except ConnectionError:
         return socket
