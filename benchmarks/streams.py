@@ -135,7 +135,8 @@ def time_row(row: Row, project: Path, helpers: list[psutil.Process]) -> tuple[fl
     cpu, began = cpu_seconds(row.system, helpers), time.perf_counter()
     done = subprocess.run(
         ["bash", "-o", "pipefail", "-c", row.command],
-        cwd=project, env=environment_of(row.system), stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False,
+        cwd=project, env=environment_of(row.system), stdin=subprocess.DEVNULL,
+        capture_output=True, text=True, check=False,
     )  # fmt: skip
     wall = time.perf_counter() - began
     assert (done.returncode, done.stdout.strip()) == (0, str(row.expected)), (row.command, done.stdout, done.stderr)
