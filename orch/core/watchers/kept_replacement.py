@@ -4,6 +4,8 @@
 - A call fails with its worker only if it was that worker's first call, and so had all that a run of its own has. Any
   other call starts again as the replacement's first call: earlier calls may have used up the time or the memory, and a
   claim does not prove that the call had started.
+- A first call fails at once if the worker has reached a limit. A worker may be killed for any other reason, so then the
+  call fails only with its second worker.
 - After `MAX_FRUITLESS_WORKERS` in a row that have finished no call, the job fails, and its open calls with it.
 
 Example: the time limit is 8 s, and calls take 2 s, 20 s and 1 s. The first worker makes call 0, and is stopped during
@@ -69,7 +71,9 @@ def last_entry(calls: KeptCalls, job: Job, ended: Allocation) -> LogEntry | None
     assert how is not None
     has_given_up = how.reason is Reason.EXIT_CODE and not has_claim  # as after a set-up that fails
     is_at_fault = (ended.client_status == FAILED or how.reason in LIMITS) and not has_given_up
-    if first_call is None or not queue.is_open(first_call) or not is_at_fault:
+    is_repeated = sum(call == first_call for call in queue.first_calls.values()) > 1
+    is_proven = is_repeated or how.reason in (*LIMITS, Reason.OOM)
+    if first_call is None or not queue.is_open(first_call) or not (is_at_fault and is_proven):
         return entry if has_claim else None
     group = job.group(ended.task_group)
     if how.reason is Reason.TIME_LIMIT and group is not None and group.max_run_duration:

@@ -33,13 +33,15 @@ TIMED_OUT = replace(RUNNING, client_status="complete", client_description=OUT_OF
 FIRST = LogEntry(worker="w", holding=(0,))
 SECOND_CALL = LogEntry(worker="w", holding=(1,), outcomes=(Outcome(call=0),))
 RELEASE = LogEntry(worker="w")
+EARLIER = LogEntry(worker="earlier", holding=(0,)), LogEntry(worker="earlier")
 
 
 @pytest.mark.parametrize(
     ("entries", "ended", "error"),
     [
         pytest.param((FIRST,), KILLED, b"has ended (OOM): OOM Killed", id="the first call has killed its worker"),
-        pytest.param((FIRST,), EXITED, b"has ended (exit code)", id="the worker has crashed"),
+        pytest.param((FIRST,), EXITED, b"", id="the worker has crashed"),
+        pytest.param((*EARLIER, FIRST), EXITED, b"has ended (exit code)", id="a second worker has crashed"),
         pytest.param((FIRST, RELEASE), TIMED_OUT, b"its time limit of 8s", id="the first call had the whole limit"),
         pytest.param((FIRST, SECOND_CALL), KILLED, b"", id="a later call starts again"),
         pytest.param((FIRST, SECOND_CALL, RELEASE), TIMED_OUT, None, id="a later call had only a part of the limit"),
