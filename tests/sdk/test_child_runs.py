@@ -12,7 +12,7 @@ from orch.model.runs.listing import ListedJob, as_tree
 from orch.sdk.client.settings import Settings, resolve
 from orch.task.calls.standin import IN_CALL
 from tests.support.marks import needs_isolation
-from tests.support.projects import cli, wheel, write
+from tests.support.projects import cli, package, wheel, write
 
 SMALL = {"cpu": 100, "memory": 400}
 DRIVER = """
@@ -42,6 +42,33 @@ DRIVER = """
     assert len(cli("ls")[1].splitlines()) == 7
     assert cli("logs", sys.argv[1])[0] != 0
     print("done")
+"""
+WAITS_IN_VAIN = """
+    import subprocess
+    import orch
+
+    large = {"cpu": 100, "memory": 700}
+    function = orch.function(abs, **large)
+    successor = orch.run_command("true", name="successor", **large)
+
+    def in_an_executor():
+        with orch.Executor(**large) as executor:
+            executor.submit(abs, 1).result()
+
+    for wait in (
+        lambda: successor.wait("complete"),
+        lambda: list(successor.logs(follow=True)),
+        lambda: function.map([1, 2]).results(),
+        in_an_executor,
+    ):
+        try:
+            wait()
+        except orch.OrchError as error:
+            print(error)
+    for command in ("wait successor", "run -memory 700MiB true", "run -memory 700MiB -array 0-1 true"):
+        done = subprocess.run(["orch", *command.split()], capture_output=True, text=True)
+        assert done.returncode and "Traceback" not in done.stderr, done.stderr
+        print(*(line for line in done.stderr.splitlines() if line.startswith("Error")))
 """
 STARTS_ONE = (
     "import orch; print(orch.run_command('echo', 'child', cpu=100, memory=200).wait('complete', 60) and 'done')"
@@ -92,6 +119,46 @@ def test_every_kind_of_run_starts_a_run(member, tmp_path, cache, settings):
     parent = orch.run_script(tmp_path / "main.py", cluster=member, working_dir=tmp_path, **SMALL, **settings)
     finish(parent)
     assert [job["Outcome"] for job in children_of(member, parent)] == ["complete"]
+
+
+@pytest.mark.slow
+@needs_isolation
+def test_each_wait_for_a_child_that_needs_what_the_parent_holds_fails(running, tmp_path, cache):
+    operator = running.cluster.client
+    operator.put("/v1/quota", {"Name": "one", "Limits": [{"Region": "global", "RegionLimit": {"MemoryMB": 1000}}]})
+    operator.put("/v1/namespace/tight", {"Name": "tight", "Quota": "one"})
+    tight = orch.Cluster(orch.Client(running.address, operator.token, "tight"))
+    write(tmp_path, {"main.py": WAITS_IN_VAIN})
+    parent = orch.run_script(tmp_path / "main.py", cluster=tight, working_dir=tmp_path, **SMALL)
+    finish(parent)
+    assert ["would never end" in line and 'quota "one"' in line for line in parent.logs()] == [True] * 7
+    children = sorted(children_of(tight, parent), key=lambda job: job["CreateIndex"])
+    assert [job["Stop"] for job in children] == [False, False, False, True, True]
+    finish(tight.job(children[0]["ID"]))
+
+
+@pytest.mark.slow
+@needs_isolation
+def test_a_child_gets_the_env_file_of_its_project_through_its_parent(running, member, tmp_path, cache):
+    child = "orch run -cpus 0.05 -memory 200MiB sh -c 'echo $API_KEY'"
+    write(tmp_path, {"pyproject.toml": '[tool.orch]\nenv_file = ".env"', ".env": "API_KEY=of-the-file", "sub/a": ""})
+    env = {"NOMAD_TOKEN": member.client.token, "ORCH_NAMESPACE": "lab", "XDG_CONFIG_HOME": str(tmp_path / ".config")}
+    assert cli(running, tmp_path, "trust", "-yes", env=env).returncode == 0
+    script = f"test ! -e .env && {child} && cd sub && {child}"
+    done = cli(running, tmp_path, "run", "-cpus", "0.05", "-memory", "400MiB", "sh", "-c", script, env=env, stdin="")
+    assert done.stdout == "of-the-file\n" * 2, done.stderr
+
+
+@pytest.mark.slow
+@needs_isolation
+def test_a_child_installs_a_project(member, tmp_path, cache):
+    package(tmp_path / "app", "app", "VALUE = 7")
+    settings = "project='app', cpu=100, memory=300"
+    driver = f"import orch; print(*orch.run_script('child.py', {settings}).wait('complete', 100).logs())"
+    write(tmp_path, {"main.py": driver, "child.py": "import app; print(app.VALUE)"})
+    parent = orch.run_script(tmp_path / "main.py", cluster=member, working_dir=tmp_path, **SMALL)
+    finish(parent)
+    assert list(parent.logs()) == ["7"]
 
 
 @pytest.mark.slow

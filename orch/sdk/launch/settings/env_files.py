@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import io
+import json
 import logging
+import os
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -21,6 +23,12 @@ from orch.task.late_variables import OWN_NAMES, late_reference
 from orch.task.user_text import NotText, decode_text
 
 log: Final = logging.getLogger("orch.sdk")
+
+RECORD: Final = "ORCH_ENV_FILES"
+"""A run gets the variables of an env file, but not the file. This variable lets the run name the file for a child.
+
+The value is a JSON object with the names in each file, followed by the directory at which the files' paths start.
+"""
 
 
 def read_env_files(paths: Sequence[Path], given: Mapping[str, str], shell: Mapping[str, str]) -> dict[str, str]:
@@ -55,6 +63,21 @@ def shell_names(path: Path, shell: Mapping[str, str]) -> list[str]:
     return sorted(name for name in names if name in shell and name not in OWN_NAMES)
 
 
+def record_of(paths: Sequence[Path], root: Path) -> dict[str, str]:
+    """The public variable `RECORD` of a run that starts in `root`. Raises: BadRequest."""
+    names = {Path(os.path.relpath(path, root)).as_posix(): [name for name, _ in _assignments(path)] for path in paths}
+    return {RECORD: json.dumps(names) + late_reference("PWD")}
+
+
+def _inherited(path: Path) -> list[str] | None:
+    """The names in a file from which this run has got its variables; None for any other file."""
+    if RECORD not in os.environ:
+        return None
+    names, end = json.JSONDecoder().raw_decode(os.environ[RECORD])
+    start = Path(os.environ[RECORD][end:])
+    return next((names[file] for file in names if (start / file).resolve() == path.resolve()), None)
+
+
 def nearby_variables(directories: Collection[Path]) -> list[dict[str, str]]:
     """The variables of each dotenv file in these directories, and of each `.env` above, where python-dotenv looks."""
     paths = {path for directory in directories for pattern in (".env*", "*.env") for path in directory.glob(pattern)}
@@ -78,10 +101,14 @@ def _resolved(atom: Atom, known: Mapping[str, str | None]) -> str:
 
 def _assignments(path: Path) -> Iterator[tuple[str, str | None]]:
     """python-dotenv's own functions skip a bad line, and take references only from this process's environment."""
+    if not path.exists() and (names := _inherited(path)) is not None:
+        yield from dict.fromkeys(names).items()  # a name alone takes this process's value
+        return
     try:
         text = decode_text(path.read_bytes(), f"the env file {path}")
     except OSError as error:
-        raise BadRequest(f"cannot read the env file {path}: {(error.strerror or '').lower()}") from None
+        advice = "; give this run the same env file" if "NOMAD_TASK_DIR" in os.environ else ""
+        raise BadRequest(f"cannot read the env file {path}: {(error.strerror or '').lower()}{advice}") from None
     except NotText as error:
         raise BadRequest(str(error)) from None
     for binding in parse_stream(io.StringIO(text, newline=None)):

@@ -105,7 +105,7 @@ def variables_of(
     plain = {name: value for name, value in secrets.items() if not value or name in _READ_BY_NODE}
     secrets = {name: value for name, value in secrets.items() if name not in plain}
     shown = {name: value for name, value in (public | plain).items() if name not in secrets}
-    return _with_indexes(RunVariables(shown, secrets), indexes)
+    return _with_indexes(RunVariables(shown | _record_of_files(settings, root), secrets), indexes)
 
 
 def with_indexes_of_script(variables: RunVariables, script: Path, root: Path, shell: Mapping[str, str]) -> RunVariables:
@@ -154,6 +154,14 @@ def _is_from_shell(name: str, value: object, shell: Mapping[str, str]) -> bool:
 def env_files_of(settings: RunSettings, root: Path) -> list[Path]:
     files = settings.get("env_file") or ()
     return [root / file for file in ([files] if isinstance(files, str | Path) else files)]
+
+
+def _record_of_files(settings: RunSettings, root: Path) -> dict[str, str]:
+    if not (paths := env_files_of(settings, root)):
+        return {}
+    from orch.sdk.launch.settings.env_files import record_of
+
+    return record_of(paths, root)
 
 
 def _read_files(settings: RunSettings, root: Path, given: RunVariables, shell: Mapping[str, str]) -> dict[str, str]:

@@ -1,9 +1,12 @@
 """Which of a run's variables are secrets, and what the task's `env` block shows."""
 
+from unittest.mock import ANY
+
 import pytest
 
 from orch.model.errors import BadRequest
 from orch.model.run_data.names import MAX_VARIABLE_BYTES
+from orch.sdk.launch.settings.env_files import RECORD
 from orch.sdk.launch.settings.run_variables import RunVariables, variables_of
 from tests.support.cases import cases
 from tests.support.projects import write
@@ -65,7 +68,17 @@ def variables(tmp_path):
     a_secret_is_not_interpolated=({"secrets": {"A": "${HOME}"}}, {}, {"A": "${HOME}"}),
 )
 def test_variables(variables, settings, public, secrets):
-    assert variables(settings) == (public, secrets)
+    found = variables(settings)
+    assert (RECORD in found.public) == ("env_file" in settings)
+    assert found == ({**public, RECORD: ANY} if RECORD in found.public else public, secrets)
+
+
+def test_a_run_passes_on_the_env_file_that_it_has_got_without_the_file(variables, tmp_path, monkeypatch):
+    parent, code = variables({"env_file": "second"}), tmp_path / "code"
+    monkeypatch.setenv(RECORD, parent.public[RECORD].replace("${run:PWD}", str(code)))
+    assert variables_of({"env_file": "../second"}, code / "sub", parent.secrets).secrets == parent.secrets
+    with pytest.raises(BadRequest, match="cannot read the env file"):
+        variables_of({"env_file": "first"}, code, parent.secrets)
 
 
 def test_a_local_path_is_no_secret(variables, tmp_path):
