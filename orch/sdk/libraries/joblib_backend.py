@@ -15,11 +15,16 @@ from orch.sdk.kept_worker.executor import Executor
 def joblib_backend(max_workers: int = DEFAULT_PARALLEL, **settings: Unpack[FunctionSettings]) -> Iterator[Executor]:
     """Inside the block, joblib's loops and scikit-learn's `n_jobs` use the workers of one `orch.Executor`.
 
-    Only `n_jobs=1`, and loops that need shared memory, stay in this process.
+    Only `n_jobs=1`, and loops that need shared memory, stay in this process. No call gets the value of `setup`.
     """
     from joblib import parallel_config
 
     from orch.sdk.libraries.joblib_batches import ExecutorBackend
 
-    with Executor(max_workers, **settings) as pool, parallel_config(ExecutorBackend(pool, max_workers), n_jobs=-1):
+    initializer = settings.pop("setup", None)
+    settings.setdefault("name", "joblib")
+    with (
+        Executor(max_workers, initializer=initializer, **settings) as pool,
+        parallel_config(ExecutorBackend(pool, max_workers), n_jobs=-1),
+    ):
         yield pool
