@@ -2,30 +2,35 @@
 
 from __future__ import annotations
 
+import ast
+import importlib
 import logging
 import os
-import re
 import shutil
+import sys
 import tempfile
+import tokenize
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final, final
+from typing import Any, final
 
 from hydra.core.singleton import Singleton
 from hydra.core.utils import JobReturn, JobStatus, configure_log, filter_overrides, run_job, setup_globals
 from hydra.types import HydraContext, TaskFunction
-from omegaconf import DictConfig, OmegaConf, open_dict, read_write
+from omegaconf import DictConfig, open_dict, read_write
 
-from orch.model.errors import BadRequest, NotFound
+from orch.model.errors import NotFound, OrchError
 from orch.model.values import DEFAULT_PARALLEL
+from orch.sdk.function.call_output import is_watched
 from orch.sdk.function.functions import function
+from orch.sdk.jobs.handle import JobHandle
+from orch.sdk.jobs.job_text import Deadlock
 from orch.sdk.launch.project.defaults import with_defaults
-from orch.task.calls.import_reads import NODE_NAMES
+from orch.sdk.libraries.hydra_configs import move_paths, place_in, sweep_directory, variables_read
 
 log = logging.getLogger(__name__)
-
-_VARIABLE: Final = re.compile(r"\$\{oc\.env:\s*(\w+)")
 
 
 @final
@@ -51,70 +56,140 @@ class Sweep:
         configure_log(hydra.hydra_logging, hydra.verbose, execution_whitelist=self._context.execution_whitelist)
         settings = {"name": hydra.job.name, "working_dir": ".", **settings}
         project = Path(settings["working_dir"]).resolve()
-        with _inside(project, Path(hydra.sweep.dir).resolve()) as directory:
-            configs = [self._config_of(job, number, directory) for number, job in enumerate(overrides, first_number)]
-            with_project = with_defaults(settings, "map")
+        configs = [self._config_of(job, number) for number, job in enumerate(overrides, first_number)]
+        secrets, places = _variables_of(configs, settings, project)
+        if secrets:
+            log.info("Passing %s from your environment, as secrets", ", ".join(secrets))
+            settings["env"] = {**dict.fromkeys(secrets), **settings.get("env", {})}
+        with _writing_inside(project, configs):
             for config in configs:
-                _check_variables(config, with_project)
-            job = function(self._job_runner(), **settings).map(configs, max_parallel=max_parallel)
+                move_paths(config, project)
+            job = function(self._job_runner(places), **settings).map(configs, max_parallel=max_parallel)
             log.info("Launching %d jobs as the run %s", len(configs), job.id)
             for number, job_overrides in enumerate(overrides, first_number):
                 log.info("\t#%d : %s", number, " ".join(filter_overrides(job_overrides)))
             try:
                 outcomes = job.results(return_errors=True)
-            except KeyboardInterrupt:
+            except KeyboardInterrupt, Deadlock:
                 job.stop()
                 raise
             with suppress(NotFound):  # no job has started
                 job.download(project)
+        _copy_output(job)
         return [_as_job_return(outcome, config) for outcome, config in zip(outcomes, configs, strict=True)]
 
-    def _config_of(self, overrides: Sequence[str], number: int, directory: Path) -> DictConfig:
+    def _config_of(self, overrides: Sequence[str], number: int) -> DictConfig:
         config = self._context.config_loader.load_sweep_config(self._config, list(overrides))
         with open_dict(config):
             config.hydra.job.id = str(number)
             config.hydra.job.num = number
-            config.hydra.sweep.dir = directory.as_posix()
         return config
 
-    def _job_runner(self) -> Callable[[DictConfig], JobReturn]:
+    def _job_runner(self, places: Mapping[str, str]) -> Callable[[DictConfig], JobReturn]:
         """A closure travels by value, so the task needs Hydra but not orch."""
         context, task, registries = self._context, self._task, Singleton.get_state()
 
         def run_hydra_job(config: DictConfig) -> JobReturn:
+            here = str(Path.cwd())
+            os.environ.update({name: here + place for name, place in places.items()})
             Singleton.set_state(registries)
             setup_globals()
             with read_write(config.hydra.runtime):
-                config.hydra.runtime.cwd = str(Path.cwd())
+                config.hydra.runtime.cwd = here
             ended = run_job(task, config, "hydra.sweep.dir", "hydra.sweep.subdir", context)
             if ended.status is JobStatus.FAILED:
                 raise ended._return_value  # so that the call fails too, and `retries` applies
             return ended
 
+        vars(run_hydra_job)["imports"] = _Imports(_imports_of_script())
         return run_hydra_job
 
 
+@dataclass(frozen=True)
+class _Imports:
+    """Imports modules while a task unpickles its function, and so before the task restores the caller's globals.
+
+    An import may register a model or an environment that the config names. Since the names are computed, as those of
+    `_target_` are, the task gets all of the caller's own modules.
+    """
+
+    modules: list[str]
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        def import_all(modules: list[str]) -> None:
+            for module in modules:
+                with suppress(ModuleNotFoundError):  # only the caller may need the package
+                    importlib.import_module(module)
+
+        return import_all, (self.modules,)
+
+
+def _variables_of(
+    configs: Sequence[DictConfig], settings: Mapping[str, Any], project: Path
+) -> tuple[list[str], dict[str, str]]:
+    """Of the variables that the jobs need from the caller: the names of secrets, and the places in the project."""
+    with_project = with_defaults(settings, "map")
+    passed = {*with_project.get("env", ()), *with_project.get("secrets", ())}
+    secrets, places = [], {}
+    for name in variables_read(configs):
+        place = place_in(project, os.environ[name])
+        if name in passed:
+            continue
+        if place is None:
+            secrets.append(name)
+        else:
+            places[name] = place
+    return secrets, places
+
+
+def _imports_of_script() -> list[str]:
+    """The modules that the caller's script has imported. A function of the script brings only those that it uses."""
+    main = sys.modules["__main__"]
+    path = getattr(main, "__file__", "")
+    if not (path.endswith(".py") and Path(path).is_file()):  # a notebook, or a program that a package has installed
+        return []
+    with tokenize.open(path) as file:
+        statements = ast.walk(ast.parse(file.read()))
+    names = []
+    for statement in statements:
+        if isinstance(statement, ast.Import):
+            names += [alias.name for alias in statement.names]
+        elif isinstance(statement, ast.ImportFrom):
+            package = (main.__package__ or "").rsplit(".", statement.level - 1)[0] if statement.level else ""
+            module = ".".join(filter(None, (package, statement.module)))
+            names += [module, *(f"{module}.{alias.name}" for alias in statement.names)]
+    return [name for name in names if name in sys.modules]
+
+
 @contextmanager
-def _inside(project: Path, directory: Path) -> Iterator[Path]:
-    """A relative path for the jobs to write to, whose files end up in `directory`. Only the project comes back."""
-    directory.mkdir(parents=True, exist_ok=True)
-    if directory.is_relative_to(project):
-        yield directory.relative_to(project)
-        return
-    with tempfile.TemporaryDirectory(prefix="multirun-", dir=project) as stand_in:
-        yield Path(stand_in).relative_to(project)
-        shutil.copytree(stand_in, directory, symlinks=True, copy_function=shutil.move, dirs_exist_ok=True)
+def _writing_inside(project: Path, configs: Sequence[DictConfig]) -> Iterator[None]:
+    """Give each job a `hydra.sweep.dir` in the project, since only the project comes back. Files then move on."""
+    directories = [sweep_directory(config) for config in configs]
+    outside = [directory for directory in dict.fromkeys(directories) if not directory.is_relative_to(project)]
+    for directory in directories:
+        directory.mkdir(parents=True, exist_ok=True)
+    with ExitStack() as stack:
+        stand_ins = {
+            directory: stack.enter_context(tempfile.TemporaryDirectory(prefix="multirun-", dir=project))
+            for directory in outside
+        }
+        for config, directory in zip(configs, directories, strict=True):
+            config.hydra.sweep.dir = Path(stand_ins.get(directory, directory)).relative_to(project).as_posix()
+        yield
+        for directory, stand_in in stand_ins.items():
+            shutil.copytree(stand_in, directory, symlinks=True, copy_function=shutil.move, dirs_exist_ok=True)
 
 
-def _check_variables(config: DictConfig, settings: Mapping[str, Any]) -> None:
-    """Reject a config that reads a variable of the caller's shell, which the job would resolve to another value."""
-    passed = {*settings.get("env", ()), *settings.get("secrets", ()), *config.hydra.job.env_set, *NODE_NAMES}
-    for name in _VARIABLE.findall(OmegaConf.to_yaml(config)):
-        if name in os.environ and name not in passed:
-            raise BadRequest(
-                f"the config reads ${{oc.env:{name}}}, but a job does not get your shell's variables: "
-                f"pass your value with 'hydra.launcher.secrets=[{name}]', or another with hydra.launcher.env.{name}=..."
-            )
+def _copy_output(job: JobHandle) -> None:
+    """A stream that is redirected gets what the jobs have printed to it. A terminal has shown that during the wait."""
+    is_shown = is_watched()
+    try:
+        if not (is_shown and (sys.stdout.isatty() or "ipykernel" in sys.modules)):
+            sys.stdout.writelines(f"{line}\n" for line in job.logs())
+        if not is_shown:
+            sys.stderr.writelines(f"{line}\n" for line in job.logs(stderr=True))
+    except OrchError as error:  # such as for a lost node; the results are whole
+        log.warning("The output of the jobs is incomplete: %s", error)
 
 
 def _as_job_return(outcome: JobReturn | BaseException, config: DictConfig) -> JobReturn:

@@ -38,6 +38,45 @@ def main(config):
 main()
 """,
 }
+WITH_PATHS = {
+    "config.yaml": "logs: ${oc.env:PROJECT_ROOT}/logs\nowner: ${oc.env:SWEEP_OWNER}\nfiles: []\n",
+    "train.py": """
+from pathlib import Path
+
+import hydra
+
+
+@hydra.main(config_path=".", config_name="config")
+def main(config):
+    Path(config.logs).mkdir(exist_ok=True)
+    texts = "".join(Path(file).read_text() for file in config.files)
+    Path(config.logs, "owner.txt").write_text(f"{config.owner} {texts}")
+
+
+main()
+""",
+}
+WITH_IMPORTS = {
+    "registry.py": "MODELS = []",
+    "zoo/__init__.py": "",
+    "zoo/wide.py": "import registry\nregistry.MODELS.append('wide')",
+    "train.py": """
+import sys
+
+import hydra
+
+import zoo.wide
+
+
+@hydra.main(config_path=".", config_name="config")
+def main(config):
+    print("registered:", hydra.utils.get_object("registry.MODELS"))
+    print("a warning", file=sys.stderr)
+
+
+main()
+""",
+}
 ON_THE_CLUSTER = ("hydra/launcher=orch", "hydra.launcher.cpus=0.1", "+hydra.launcher.memory=300MiB")
 
 
@@ -90,12 +129,30 @@ def test_a_failed_job_fails_the_multirun_and_all_directories_come_back(multirun,
     assert "training at 0" in log.read_text()
 
 
-def test_a_variable_that_the_config_reads_is_passed_or_the_multirun_is_rejected(multirun, project):
-    done = multirun(*ON_THE_CLUSTER, SWEEP_OWNER="team")
-    assert done.returncode == 1
-    assert "'hydra.launcher.secrets=[SWEEP_OWNER]'" in done.stderr
-    done = multirun(*ON_THE_CLUSTER, "hydra.launcher.secrets=[SWEEP_OWNER]", SWEEP_OWNER="team")
-    assert results(project / "multirun") == {"0": "12 10 5 team"}, done.stderr
+def test_a_job_reads_the_variables_and_the_paths_of_the_local_multirun(multirun, project):
+    write(project, WITH_PATHS)
+    variables = {"SWEEP_OWNER": "team-of-the-caller", "PROJECT_ROOT": str(project)}
+    done = multirun(*ON_THE_CLUSTER, f"files=[{project}/offset.txt]", **variables)
+    assert done.returncode == 0, done.stderr
+    assert (project / "logs/owner.txt").read_text() == "team-of-the-caller 5"
+    (saved,) = project.glob("multirun/*/*/0/.hydra/config.yaml")
+    assert "team-of-the-caller" not in saved.read_text()
+    assert multirun(*ON_THE_CLUSTER, "hydra.launcher.env.SWEEP_OWNER=7", **variables).returncode == 0
+    assert (project / "logs/owner.txt").read_text() == "7 "
+
+
+def test_each_job_has_the_directory_that_its_own_values_give(multirun, project):
+    done = multirun("rate=2,3", "hydra.sweep.dir=rate-${rate}", *ON_THE_CLUSTER)
+    assert done.returncode == 0, done.stderr
+    assert results(project / "rate-2") | results(project / "rate-3") == {"0": "6 20 5 nobody", "1": "4 30 5 nobody"}
+
+
+def test_a_job_has_the_imports_of_its_script_and_prints_to_its_streams(multirun, project):
+    write(project, WITH_IMPORTS)
+    done = multirun(*ON_THE_CLUSTER)
+    assert done.returncode == 0, done.stderr
+    assert "registered: ['wide']\n" in done.stdout
+    assert "a warning\n" in done.stderr
 
 
 def test_a_key_that_is_no_setting_is_rejected(multirun):
