@@ -49,6 +49,8 @@ class ClientConfig:
     advertise_address: str = ""
     cluster_address: str = "127.0.0.1"
     """The address that Ray uses, at which the other hosts reach this host."""
+    ray_node_group: str = ""
+    """The host's group under `ray up` or KubeRay."""
     host_volumes: tuple[ClientHostVolume, ...] = ()
     host_networks: tuple[HostNetwork, ...] = ()
     reserved_cpu: int = 0

@@ -23,6 +23,7 @@ from orch.model.nodes.node import (
     ELIGIBLE,
     INELIGIBLE,
     INITIALIZING,
+    NODE_GROUP_ATTRIBUTE,
     NVLINK_DOMAIN,
     RAY_EXPIRY_ATTRIBUTE,
     STATE_UNKNOWN,
@@ -72,6 +73,8 @@ def describe_node(shared: Shared, node_id: str, secret_id: str, host: Host, meta
     attributes[RUN_KILL_LIMIT_ATTRIBUTE] = format_duration(max_run_kill_timeout(config.options))
     if ray_expiry := ray_certificate_expiry():
         attributes[RAY_EXPIRY_ATTRIBUTE] = str(ray_expiry[0])
+    if config.ray_node_group:
+        attributes[NODE_GROUP_ATTRIBUTE] = config.ray_node_group
     devices, failed = probe_devices(shared)
     attributes |= device_errors(failed)
     domains = (group.attributes.get(NVLINK_DOMAIN) for group in devices)

@@ -16,6 +16,7 @@ from orch.actors.node import NodeAgent
 from orch.actors.wiring.caches import TaskCaches
 from orch.actors.wiring.ledger import attach_ledger
 from orch.common.integrations.vault import open_vaults
+from orch.common.ledger.groups import own_node_group
 from orch.common.rpc.server_pool import Servers
 from orch.common.rpc.transport import Peers, RayPeers
 from orch.common.storage.data_dir import lock_directory, own_directory
@@ -60,6 +61,7 @@ def open_node(settings: NodeSettings, peers: Peers) -> NodeAgent:
         import ray
 
         config = replace(config, cluster_address=ray.util.get_node_ip_address())  # type: ignore[no-untyped-call]
+        config = replace(config, ray_node_group=own_node_group())
         if RAY_MASKS.of(config.options):
             config = replace(config, device_limits=limits_of_this_host())
     own_directory(config.data_dir, mode=0o711)  # other users' tasks must reach their directories, but not list this one

@@ -44,6 +44,12 @@ def alive_nodes() -> dict[str, Mapping[str, Any]]:
     return {node["NodeID"]: node for node in _ray().nodes() if node["Alive"]}
 
 
+def own_node_group() -> str:
+    """The group of this process's Ray node, which `ray up` and KubeRay set. Needs no request to the head."""
+    ray = _ray()
+    return str(ray.get_runtime_context().get_node_labels().get(NODE_GROUP, "")) if ray.is_initialized() else ""
+
+
 def node_record(node_id: str = "") -> Mapping[str, Any]:
     """Ray's record of one live node; without an ID, of the head's node. Raises: SystemFailure."""
     selector: dict[str, Any] = {"node_id": bytes.fromhex(node_id)} if node_id else {"is_head_node": True}

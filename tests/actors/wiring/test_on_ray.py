@@ -79,6 +79,7 @@ async def test_a_node_agent_with(tmp_path, monkeypatch, options, is_dedicated, l
     configs, ledgers, ended, open_client = [], [], [], wiring.open_client
     monkeypatch.setattr(wiring, "RayPeers", type(LocalPeers().seen_from("node")))
     monkeypatch.setattr(wiring, "limits_of_this_host", lambda: LIMITS)
+    monkeypatch.setattr(wiring, "own_node_group", lambda: "workers")
     monkeypatch.setattr(wiring, "started_by_dedicated_agent", lambda: is_dedicated)
     monkeypatch.setattr(wiring, "attach_ledger", lambda agent, *_: ledgers.append(agent))
     monkeypatch.setattr(
@@ -91,6 +92,7 @@ async def test_a_node_agent_with(tmp_path, monkeypatch, options, is_dedicated, l
         if agent.exit_after_drain is not None:
             agent.exit_after_drain()
         assert (config.device_limits, ended) == (limits, ["node-n1"] * follows_drains)
+        assert agent.client.node.attributes["unique.ray.node_group"] == "workers"
         assert ledgers == [agent] * (not is_dedicated)
         assert (agent.client.task_env is wiring.reject_ray_driver) == is_dedicated
         assert {name: getattr(config, name) for name in of_server} == of_server
