@@ -133,7 +133,7 @@ def test_each_wait_for_a_child_that_needs_what_the_parent_holds_fails(running, t
     finish(parent)
     assert ["would never end" in line and 'quota "one"' in line for line in parent.logs()] == [True] * 7
     children = sorted(children_of(tight, parent), key=lambda job: job["CreateIndex"])
-    assert [job["Stop"] for job in children] == [False, False, False, True, True]
+    assert [job["Stop"] for job in children] == [False, False, True, True, True]
     finish(tight.job(children[0]["ID"]))
 
 

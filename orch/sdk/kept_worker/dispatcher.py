@@ -33,11 +33,14 @@ from orch.sdk.function.following import JobEnd, follow
 from orch.sdk.function.results import OutcomeReader, RemoteError
 from orch.sdk.jobs.handle import JobHandle
 from orch.sdk.jobs.interrupts import continues
+from orch.sdk.jobs.job_text import Deadlock
 from orch.sdk.kept_worker import submissions
 from orch.sdk.kept_worker.call_ends import WorkerLost, failure_of, show_output
 from orch.sdk.kept_worker.executor_code import ExecutorCode, PickledCall, WorkerCode
 from orch.sdk.kept_worker.kept_call import KeptCall
 from orch.sdk.kept_worker.leases import Lease
+from orch.sdk.kept_worker.shared_blobs import SharedBlobs
+from orch.sdk.launch.functions.argument_parts import LargeArguments
 from orch.sdk.launch.retries import NO_DEADLINE, RETRY_SECONDS, patiently
 from orch.task.calls import heads
 
@@ -109,6 +112,7 @@ class _Job:
     code: WorkerCode
     lease: Lease
     reader: OutcomeReader
+    shared: SharedBlobs
     futures: dict[int, CallFuture[Any]] = field(default_factory=dict)
     """By position: the calls that are stored or on their way, and have no outcome yet."""
     stored: int = 0
@@ -371,16 +375,14 @@ class Dispatcher:
             self._fail(functools.partial(self._take_unsent, code, sys.maxsize), error)
             return
         self._failed_starts += 1  # until the job has accepted a call
+        reader = OutcomeReader(handle.client, handle.namespace, handle.id, math.inf)
         with self._changed:
-            self._jobs.append(
-                _Job(code, Lease(handle), OutcomeReader(handle.client, handle.namespace, handle.id, math.inf))
-            )
+            self._jobs.append(_Job(code, Lease(handle), reader, SharedBlobs(handle)))
 
     def _send(self, job: _Job, batch: Sequence[CallFuture[Any]], *, reads: bool) -> object:
         """Returns the page that has come with the response, if any."""
-        calls = [future._call for future in batch if future._call]
         try:
-            added = self._add_calls(job, calls, job.reader.next_page(QUICK_SECONDS) if reads else None)
+            added = self._add_calls(job, batch, job.reader.next_page(QUICK_SECONDS) if reads else None)
         except Exception as error:  # such as arguments beyond the namespace's limit
             self._fail(functools.partial(_take, job, [future._position for future in batch]), error)
             for future in batch:
@@ -401,14 +403,19 @@ class Dispatcher:
             self._changed.notify_all()
         return added.page
 
-    def _add_calls(self, job: _Job, calls: Sequence[PickledCall], read: Mapping[str, str] | None) -> submissions.Added:
+    def _add_calls(
+        self, job: _Job, batch: Sequence[CallFuture[Any]], read: Mapping[str, str] | None
+    ) -> submissions.Added:
         """Continues through an outage. Raises: OrchError."""
+        calls = [future._call for future in batch if future._call]
         try:
             for addition in itertools.chain.from_iterable(call.additions for call in calls):
                 if addition.blob not in job.blobs:
                     submissions.put_blob(job.lease.job, addition.blob, addition.data, NO_DEADLINE)
                     job.blobs.add(addition.blob)
-            added = submissions.add_calls(job.lease.job, [call.arguments for call in calls], NO_DEADLINE, read)
+            arguments = [call.arguments for call in calls]
+            shared = job.shared.store(arguments[0], batch[0]) if isinstance(arguments[0], LargeArguments) else None
+            added = submissions.add_calls(job.lease.job, arguments, NO_DEADLINE, read, shared)
         except NotFound, Forbidden:  # the job is gone, or another token has scaled it and so taken it over
             if not job.stored:
                 raise
@@ -426,6 +433,9 @@ class Dispatcher:
                 self._follow(job)
             except Exception as error:  # such as a purge of the job, or a token that has expired
                 job.is_open = False
+                if isinstance(error, Deadlock):  # or the calls would run after their futures have failed
+                    with suppress(OrchError):
+                        job.lease.job.stop()
                 self._fail(functools.partial(_take_stored, job), error)
             with self._changed:
                 if not job.futures:

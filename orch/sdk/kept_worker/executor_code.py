@@ -23,6 +23,7 @@ from orch.sdk.function.function_runs import PoolRun
 from orch.sdk.jobs.handle import JobHandle
 from orch.sdk.kept_worker.kept_workers import why_outdated
 from orch.sdk.launch.functions import bundle
+from orch.sdk.launch.functions.argument_parts import LargeArguments
 from orch.sdk.launch.functions.bindings import WorkerBindings, prefix_calling
 from orch.sdk.launch.functions.bundle import ArgumentUses, Bundle
 from orch.sdk.launch.functions.code_watch import CodeWatch
@@ -69,7 +70,7 @@ class PickledCall(NamedTuple):
     """A call's arguments, and what the call needs of its job."""
 
     code: WorkerCode
-    arguments: bytes
+    arguments: bytes | LargeArguments
     additions: list[Addition]
 
 
@@ -89,13 +90,13 @@ class ExecutorCode:
         self, function: Callable[..., Any], args: tuple[Any, ...], kwargs: Mapping[str, Any], *, checks_files: bool
     ) -> PickledCall:
         """Raises: whatever pickling raises, OrchError."""
-        arguments, uses = self._pickler.dump((((function, args, kwargs),), {}))
+        pickled, uses = self._pickler.dump((((function, args, kwargs),), {}))
         with self._lock:
             code = self._code_for(uses, function, checks_files=checks_files)
             self._code = code
             additions = [code.additions[name] for name in uses.definitions if name in code.additions]
             prefix = b"".join(addition.prefix for addition in additions) + code.prefix
-        return PickledCall(code, prefix + arguments, additions)
+        return PickledCall(code, pickled.arguments(prefix), additions)
 
     def _code_for(self, uses: ArgumentUses, function: Callable[..., Any], *, checks_files: bool) -> WorkerCode:
         code = self._code

@@ -15,6 +15,7 @@ from orch.model.run_data.names import PART_BYTES, argument_part
 from orch.model.runs.calls import INLINE_ARGUMENT_BYTES, MAX_BATCH
 from orch.sdk.client import api
 from orch.sdk.jobs.handle import JobHandle
+from orch.sdk.launch.functions.argument_parts import LargeArguments, Part
 from orch.sdk.launch.retries import patiently
 from orch.sdk.launch.transfers import Meter
 from orch.task.calls import heads
@@ -42,26 +43,30 @@ def batch_length(sizes: Iterable[int]) -> int:
 
 
 def add_calls(
-    job: JobHandle, calls: Sequence[bytes], deadline: float | None = None, read: Mapping[str, str] | None = None
+    job: JobHandle,
+    calls: Sequence[bytes | LargeArguments],
+    deadline: float | None = None,
+    read: Mapping[str, str] | None = None,
+    shared: Mapping[Part, str] | None = None,
 ) -> Added:
     """Store the first of these calls. Raises: OrchError.
 
     `calls` are pickled arguments, within `batch_length`. `deadline` is that of `patiently`. With the parameters of a
-    `read`, the same request also waits for outcomes.
+    `read`, the same request also waits for outcomes. `shared` names the blobs that already have parts of a large call.
     """
     key = secrets.token_hex(16)
     if len(calls[0]) <= INLINE_ARGUMENT_BYTES:
-        return _send(job, key, [heads.inline(arguments) for arguments in calls], deadline, read)
+        return _send(job, key, [heads.inline(call) for call in calls if isinstance(call, bytes)], deadline, read)
     try:
-        head = _store(job, key, calls[0], deadline)
+        head = _store(job, key, calls[0], shared or {}, deadline)
     except NotFound:  # the job was garbage-collected
         return Added()
     except UserError, KeyboardInterrupt:
-        _discard(job, key)
+        discard(job, key)
         raise
     added = _send(job, key, [head], deadline, read)
     if not added.positions:
-        _discard(job, key)
+        discard(job, key)
     return added
 
 
@@ -79,8 +84,8 @@ def put_blob(job: JobHandle, name: str, data: bytes, deadline: float | None) -> 
     patiently(functools.partial(request.send, job.client), deadline)
 
 
-def _discard(job: JobHandle, key: str) -> None:
-    """Delete the arguments of a call that the job has not accepted, since other calls may need their space."""
+def discard(job: JobHandle, key: str) -> None:
+    """Delete arguments that no accepted call needs, since other calls may need their space."""
     with suppress(OrchError):  # they end with the job
         api.delete_blobs(job=job.id, namespace=job.namespace, call_key=key).send(job.client)
 
@@ -98,13 +103,18 @@ def _send(
     return Added(range(response["Call"], response["Call"] + count), response.get("Page"))
 
 
-def _store(job: JobHandle, key: str, arguments: bytes, deadline: float | None) -> bytes:
+def _store(
+    job: JobHandle, key: str, arguments: bytes | LargeArguments, shared: Mapping[Part, str], deadline: float | None
+) -> bytes:
     """Upload large arguments as blobs of the job, and return the head that names the blobs."""
-    names = []
-    with Meter("Uploading", len(arguments)) as meter:
-        for number, start in enumerate(range(0, len(arguments), PART_BYTES)):
-            part = arguments[start : start + PART_BYTES]
-            names.append(argument_part(key, number))
-            put_blob(job, names[-1], part, deadline)
-            meter.advance(len(part))
-    return heads.stored(arguments, " ".join(names))
+    if isinstance(arguments, bytes):
+        starts = range(0, len(arguments), PART_BYTES)
+        arguments = LargeArguments(tuple(Part(arguments[start : start + PART_BYTES]) for start in starts))
+    own = [part for part in dict.fromkeys(arguments.parts) if part not in shared]
+    names = dict(shared)
+    with Meter("Uploading", sum(len(part.data) for part in own)) as meter:
+        for number, part in enumerate(own):
+            names[part] = argument_part(key, number)
+            put_blob(job, names[part], part.data, deadline)
+            meter.advance(len(part.data))
+    return heads.in_parts([(names[part], part.data) for part in arguments.parts])

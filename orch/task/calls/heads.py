@@ -7,7 +7,7 @@ ends with `@NAME`: the blob of a manifest that has those files below the call's 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 
 CANCELLED = "the call was cancelled"
 """The error of a call that its caller has cancelled."""
@@ -25,6 +25,14 @@ def inline(data: bytes | bytearray) -> bytes:
 
 def stored(data: bytes | bytearray, blob: str) -> bytes:
     return f"{_checksum(data)} {blob}\n".encode()
+
+
+def in_parts(blobs: Sequence[tuple[str, bytes]]) -> bytes:
+    """The head of the data that these blobs have together. Each blob is a name with its content."""
+    digest = hashlib.sha256()
+    for _, content in blobs:
+        digest.update(content)
+    return f"{_PREFIX}{digest.hexdigest()} {' '.join(name for name, _ in blobs)}\n".encode()
 
 
 def with_files(head: bytes, blob: str) -> bytes:

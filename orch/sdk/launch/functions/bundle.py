@@ -26,6 +26,7 @@ import cloudpickle
 from orch.common.imported_files import is_installed, load_of
 from orch.model.errors import BadRequest
 from orch.sdk.launch.functions import generators, modules
+from orch.sdk.launch.functions.argument_parts import KnownParts, PartWriter
 from orch.sdk.launch.functions.arguments import Arguments, Call
 from orch.sdk.launch.functions.bindings import Binding
 from orch.sdk.launch.functions.module_state import ModuleState, TaskEnvironment
@@ -147,7 +148,7 @@ def _marshalled(code: types.CodeType) -> bytes:
 class _Pickler(picklers.Pickler):
     """Notes what it refers to. Only the function's pickler `defines` the names of `__main__`."""
 
-    def __init__(self, file: io.BytesIO, uses: _Uses, *, defines: bool) -> None:
+    def __init__(self, file: io.BytesIO | PartWriter, uses: _Uses, *, defines: bool) -> None:
         super().__init__(file)
         self._uses, self._defines = uses, defines
         self.generators: dict[int, object] = {}
@@ -382,13 +383,14 @@ class ArgumentPickler:
 
     def __init__(self) -> None:
         self._first = _Uses()
+        self._parts = KnownParts()
 
-    def dump(self, call: Call) -> tuple[bytes, ArgumentUses]:
+    def dump(self, call: Call) -> tuple[PartWriter, ArgumentUses]:
         """Raises: whatever pickling raises."""
         uses = _Uses(generator_kinds=self._first.generator_kinds, public_names=self._first.public_names)
-        buffer = io.BytesIO()
-        _Pickler(buffer, uses, defines=False).dump(call)
-        return buffer.getvalue(), ArgumentUses(uses.modules, set(uses.definitions), uses.names, uses.files)
+        file = PartWriter(self._parts)
+        _Pickler(file, uses, defines=False).dump(call)
+        return file, ArgumentUses(uses.modules, set(uses.definitions), uses.names, uses.files)
 
 
 def _share_uses(uses: _Uses, earlier: ArgumentUses) -> None:
