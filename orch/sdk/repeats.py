@@ -19,8 +19,10 @@ from orch.sdk.launch.retries import patiently
 from orch.sdk.launch.settings.run_names import new_job_id
 from orch.sdk.launch.settings.run_options import RunOptions
 from orch.sdk.launch.settings.run_variables import SECRET_BLOCK
+from orch.task.environment import TERMINAL
 from orch.task.pasting import shell_command
 from orch.task.processes.standard_input import RETRY_OF
+from orch.task.terminal.frames import Terminal
 
 CHANGEABLE: Final = (
     "name", "gpus", "gpu_model", "cpus", "memory", "disk", "time_limit", "constraints", "node_pool", "priority",
@@ -37,8 +39,13 @@ _WITHOUT_END: Final = {
 Json = dict[str, Any]
 
 
-def repeat(client: Client, job_id: str, changes: RunSettings) -> tuple[JobHandle, Json]:
-    """Returns the new run, and its job as it was sent. Raises: OrchError, TypeError."""
+def repeat(
+    client: Client, job_id: str, changes: RunSettings, terminal: Terminal | None = None
+) -> tuple[JobHandle, Json]:
+    """Returns the new run, and its job as it was sent. Raises: OrchError, TypeError.
+
+    `terminal` is for a run that had a terminal. Without it, such a run gets none.
+    """
     options = RunOptions.in_current_directory(changes)
     resources: Any = {name: value for name, value in changes.items() if name not in NEW_SECRETS}
     wanted: Json = RunOptions(resources).without_upload()
@@ -49,6 +56,11 @@ def repeat(client: Client, job_id: str, changes: RunSettings) -> tuple[JobHandle
     _check_repeatable(versions[0])
     job = _renewed(versions, changes.get("name"))
     _change(changes, wanted, into=job)
+    if earlier := runs.terminal_of(job):
+        variables = job["TaskGroups"][0]["Tasks"][0]["Env"]
+        del variables[TERMINAL]
+        if terminal is not None:
+            variables[TERMINAL] = terminal._replace(is_shell=earlier.is_shell).text()
     key = job["Namespace"], job["ID"]
     secrets = _new_secrets(versions[0], options) if changes.keys() & NEW_SECRETS else {}
     is_sent = False

@@ -26,8 +26,11 @@ from orch.sdk.launch.settings.run_options import PreparedRun, RunOptions
 from orch.sdk.launch.settings.run_root import rooted
 from orch.sdk.launch.slurm.batch_script import Program, with_directives
 from orch.sdk.launch.uploads import upload
+from orch.task import holding
+from orch.task.environment import TERMINAL
 from orch.task.plan import Plan
 from orch.task.slurm.job import SlurmPlan
+from orch.task.terminal.frames import Terminal
 
 
 def start(
@@ -130,12 +133,13 @@ def start_script(
     script: str | Path,
     *args: str,
     whole_output: bool = False,
+    terminal: Terminal | None = None,
     slurm: SlurmPlan | None = None,
 ) -> JobHandle:
     """`run_script`, with further files in the upload. `whole_output`: a reader needs every byte of the logs."""
     path = Path(script).resolve()
     options, plan, run_files, needed = _program(settings, [str(path), *args], slurm)
-    options.whole_output = whole_output
+    options.whole_output, options.terminal = whole_output, terminal
     plan["script"] = script_words(options.root, script, args)
     return start(options, path.stem, plan, {**files, **run_files}, (path, *needed))
 
@@ -195,11 +199,37 @@ def start_command(
     program: str,
     *args: str,
     whole_output: bool = False,
+    terminal: Terminal | None = None,
     slurm: SlurmPlan | None = None,
 ) -> JobHandle:
     """`run_command`, with further files in the upload. `whole_output`: a reader needs every byte of the logs."""
     options, plan, run_files, needed = _program(settings, [program, *args], slurm)
     if not slurm and not options.gang_size and (gpus := settings.get("gpus") or 0) > 1:
         check_launcher([program, *args], options.root / plan.get("directory", ""), gpus, options.variables.names)
-    options.whole_output = whole_output
+    options.whole_output, options.terminal = whole_output, terminal
+    if terminal is not None and terminal.is_shell:
+        plan = {**plan, "shell": True}
     return start(options, Path(program).stem, {**plan, "command": [program, *args]}, {**files, **run_files}, needed)
+
+
+def start_shell(
+    settings: ProgramSettings, files: upload.Files, *, whole_output: bool, terminal: Terminal | None
+) -> JobHandle:
+    """As `start_command` for `bash`, in a run that shows as a shell. Raises: TypeError."""
+    options = RunOptions.in_current_directory(settings)
+    options.kind = {"shell": {}}
+    options.whole_output, options.terminal = whole_output, terminal
+    return start(options, "shell", {"command": ["bash"], "shell": True}, files, shown_as="orch shell")
+
+
+def terminal_of(job: Mapping[str, Any]) -> Terminal | None:
+    """The terminal that a run's job asks for."""
+    text = (job["TaskGroups"][0]["Tasks"][0].get("Env") or {}).get(TERMINAL)
+    return Terminal.parse(text) if text else None
+
+
+def start_held_shell(settings: ProgramSettings) -> JobHandle:
+    """A run that only waits for the shells that enter it. Raises: TypeError."""
+    options = RunOptions.in_current_directory(settings)
+    options.kind = {"shell": {"detached": True}}
+    return start(options, "shell", holding.PLAN, {}, shown_as="orch shell -detach")

@@ -15,6 +15,7 @@ Likewise, a run whose packages are in the node's cache imports nothing that only
 - `processes/`  scripts, commands and the members of a gang
 - `calls/`      functions, maps and kept workers
 - `items/`      arrays
+- `terminal/`   the terminal of a run that was typed on one
 - `slurm/`      what a Slurm script expects of its job
 
 `entering.py` records that environment, `enter.py` starts further commands there, and `receiving.py` takes files.

@@ -13,7 +13,7 @@ import time
 
 from . import entering, exception_report
 from .launch import PREPARING
-from .layout import RECEIVE_FILES, START_COMMAND
+from .layout import ATTACH_TERMINAL, RECEIVE_FILES, START_COMMAND
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -41,6 +41,8 @@ OF_THE_PROGRAM = (exception_report.VARIABLE, "ORCH_TERMINAL")
 def run(words: Sequence[str], local: str) -> int:
     """Replace this process by the command. Returns the exit code of a command that does not start."""
     signal.signal(signal.SIGINT, signal.SIG_DFL)  # Ctrl-C ends the wait without a traceback
+    if words[-1] == ATTACH_TERMINAL:
+        return _execute(words)
     record = _awaited_record(local)
     if words[0] == RECEIVE_FILES:
         from .receiving import receive

@@ -5,6 +5,8 @@ from __future__ import annotations
 import os
 from contextlib import suppress
 
+from .environment import TERMINAL
+
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from .plan import Plan
@@ -20,6 +22,7 @@ def hold(plan: Plan, local: str) -> int:
     """Prepare the environment of the failed run's plan again, and wait. The run's log ends with its failure."""
     from .launch import start_upload
 
+    os.environ.pop(TERMINAL, None)  # the terminal has ended with the program
     with open(os.devnull, "wb") as nowhere:
         for stream in (1, 2):
             os.dup2(nowhere.fileno(), stream)

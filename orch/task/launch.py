@@ -20,6 +20,10 @@ def start_upload(plan: Plan, local: str) -> int:
     """As `start`, in the uploaded working directory."""
     os.chdir(f"{local}/code")
     os.environ.setdefault(environment.KILL_SIGNAL, environment.AUTO_SIGNAL)
+    if environment.TERMINAL in os.environ and os.environ.get("NODE_RANK", "0") == "0":
+        from .terminal.start import start_relay
+
+        start_relay()
     repository.attach(local, has_items="array" in plan or plan.get("calls", 1) > 1)
     if os.path.exists(environment.MLFLOW_DATABASE) or os.path.exists(environment.MLFLOW_FILE_STORE):
         from .mlflow_stores import check_upload
@@ -53,9 +57,9 @@ def start(plan: Plan, local: str, *, is_run: bool = False) -> int:
     if "directory" in plan:
         os.chdir(f"{local}/code/{plan['directory']}")
     if "command" in plan:
-        from .processes.commands import find_program, interpreter_for
+        from .processes.commands import find_program, find_shell, interpreter_for
 
-        program = find_program(plan["command"][0])
+        program = (find_shell if plan.get("shell") else find_program)(plan["command"][0])
         command = [*interpreter_for(program), program, *plan["command"][1:]]
     elif "directory" in plan:
         command = [python, "--", os.path.relpath(f"{local}/code/{plan['script'][1]}"), *plan["script"][2:]]
@@ -78,6 +82,15 @@ def start(plan: Plan, local: str, *, is_run: bool = False) -> int:
         choose_interface()
     if not plan.get("ray"):  # which publishes once its Ray runs
         entering.publish(python)
+    return _run(plan, python, command, local)
+
+
+def _run(plan: Plan, python: str, command: list[str], local: str) -> int:
+    """Run the command as the plan says: once for each item, in a gang, or in place of this process."""
+    if environment.TERMINAL in os.environ:
+        from .terminal.start import take_terminal
+
+        take_terminal()
     if "array" in plan:
         from pathlib import Path
 
@@ -89,10 +102,10 @@ def start(plan: Plan, local: str, *, is_run: bool = False) -> int:
         from .processes.private_ray import run_with_ray
 
         return run_with_ray(python, command)
-    if is_gang and "slurm" not in plan:
+    if plan.get("nodes") and "slurm" not in plan:
         from .processes.member import run_member
 
-        return run_member(python, command, is_launcher="command" in plan)
+        return run_member(python, command, is_launcher="command" in plan, is_shell=plan.get("shell", False))
     from .processes.init import leave_process_one
 
     leave_process_one()

@@ -30,6 +30,8 @@ class Plan(TypedDict, total=False):
     command: list[str]
     directory: str
     """The subdirectory of the upload in which the script or the command starts."""
+    shell: bool
+    """The command is a shell, which runs only on a gang's first node. `sh` stands in for a missing `bash`."""
     array: ArrayPlan
     """The script or the command runs once for each item."""
     slurm: SlurmPlan

@@ -6,7 +6,6 @@ from pathlib import Path
 import pytest
 
 import orch
-from orch.cli.commands.shell import ATTACH, EXITED, READY
 from orch.common.run_data.transfer import read_files
 from orch.core.run_data.data_trees import tree_entries
 from orch.core.run_data.manifest import chunks_of
@@ -164,6 +163,14 @@ def test_a_version_that_reuses_a_pack_outlasts_the_first_version(stored, tmp_pat
 @needs_isolation
 def test_a_queued_script_runs(queued):
     assert list(queued("script").wait("complete", TIMEOUT).logs()) == ["Grüße after"]
+
+
+READY, EXITED = "the shell is ready", "the shell has exited with "
+ATTACH = (
+    'd=$NOMAD_SECRETS_DIR; until [ -p "$d/shell.open" ]; do sleep 1; done; . "$d/shell.env"; exec 9> "$d/shell.open"; '
+    'TERM=$1 "$(command -v bash || command -v sh)" 9>&-; code=$?; echo $code >&9; exit $code'
+)
+"""The session that the release's own `orch shell` opens."""
 
 
 @needs_isolation

@@ -144,6 +144,7 @@ NAMED: Final = {
         "run -generation, shell -generation, job outputs -generation, job generations -json -t"
     ),
     "sdk/test_round_trip.py::test_a_shell_takes_the_same_flags": "shell -resume -include -exclude",
+    "sdk/test_terminal.py::test_a_detached_shell_outlasts_the_shells_that_enter_it": "shell -detach -rank",
     "sdk/test_runs.py::test_a_command_runs_in_a_locked_project_with_the_src_layout": "run -project",
     "sdk/test_run_environment.py::test_a_workspace_member_gets_its_lock_siblings_extras_and_groups": (
         "run -extra -group, shell -extra -group -python"

@@ -29,6 +29,7 @@ from tests.support.projects import cli, package, release, write
 from tests.support.serving import PROGRAM, facts, ingresses
 from tests.support.stopped_runs import LINES, check_a_stop
 from tests.support.threaded_cluster import ThreadedCluster
+from tests.support.user_terminal import UserTerminal
 from tests.support.wait import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended]
@@ -174,6 +175,19 @@ def test_a_stop_reaches_the_program_behind_a_script(running, tmp_path, kill_sign
 
 def test_a_run_has_its_submitters_ids(running, tmp_path):
     check_a_mapped_run(running, tmp_path, image=PYTHON_IMAGE)
+
+
+def test_a_program_in_an_image_reads_the_terminal(running, tmp_path):
+    write(tmp_path, {"project/ask.py": "import getpass\nprint(getpass.getpass()[::-1])\nbreakpoint()"})
+    with UserTerminal(running, tmp_path / "project") as terminal:
+        job = terminal.start(f"orch run -image {PYTHON_IMAGE} ask.py")
+        terminal.until("Password: ")
+        terminal.press("drawer\r")
+        terminal.until(r"(?s)reward.*\(Pdb\) ")
+        terminal.press("c\r")
+        assert terminal.exit_code() == 0
+    log = b"".join(running.cluster.job(job).output())
+    assert log.startswith(b"Password: \nreward\n") and log.endswith(b"(Pdb) c\n")
 
 
 def test_piped_and_redirected_bytes_are_unchanged(running, tmp_path):

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 import orch
-from orch.cli.commands.shell import TIME_LIMIT
 from orch.cli.runs.run_flags import flags_of
+from orch.cli.runs.shell_limit import TIME_LIMIT
 from orch.model.spec.python.run_settings import ArraySettings, FunctionSettings, RunSettings, TaskSettings, described
 from orch.sdk.launch.settings import arrays
 from orch.sdk.launch.settings.run_options import RunOptions

@@ -14,11 +14,13 @@ from orch.cli.run_lookup import chosen_job
 from orch.cli.runs import run_line
 from orch.cli.runs.run_flags import flags_of, settings_of, show_as_flags
 from orch.cli.runs.run_placement import warn_if_unfit
+from orch.cli.runs.run_terminal import wanted_terminal
 from orch.model.jobs.state import OWN_FAILURE
 from orch.model.spec.python.run_settings import RunSettings
 from orch.sdk.jobs.pinned_inputs import submission_lines
 from orch.sdk.launch.settings.run_options import CODE
 from orch.sdk.repeats import CHANGEABLE, NEW_SECRETS, repeat
+from orch.sdk.runs import terminal_of
 from orch.sdk.script.piped_input import PipedInput
 
 _SETTINGS: Final = {name: flag for name, flag in flags_of(RunSettings).items() if name in (*CHANGEABLE, *NEW_SECRETS)}
@@ -46,8 +48,9 @@ def retry(call: Call) -> int:
     declared = {flag.name: flag.default for flag in run_line.FLAGS}
     call.parsed = call.parsed._replace(flags={**declared, **call.parsed.flags})
     settings = settings_of(call, _SETTINGS)
+    terminal = None if call.on("detach") else wanted_terminal(call, is_shell=False)
     try:
-        job, document = repeat(call.client, source.id, settings)
+        job, document = repeat(call.client, source.id, settings, terminal)
     except TypeError as error:
         raise Failure(f"Error: {error}") from None
     for line in submission_lines(call.client, document, job.namespace):
@@ -60,7 +63,7 @@ def retry(call: Call) -> int:
     with ExitStack() as stack, script_run.interrupted_by_sigterm():
         is_array = "Array" in document["Orch"]["Run"]
         piped = None if is_array else PipedInput(reads_all=False, is_attached=False, into=stack)
-        return script_run.attach(call, job, settings, piped)
+        return script_run.attach(call, job, settings, piped, terminal_of(document))
 
 
 def _results_of(job: Mapping[str, Any]) -> dict[str, object]:

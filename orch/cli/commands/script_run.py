@@ -22,11 +22,12 @@ from orch.cli.commands.named_data import name_published
 from orch.cli.failure import Failure
 from orch.cli.late_flags import reject_late_flags
 from orch.cli.runs import run_help, run_line
-from orch.cli.runs.run_end import record_of, report_end
+from orch.cli.runs.run_end import explain_hold, record_of, report_end
 from orch.cli.runs.run_flags import settings_of, show_as_flags
 from orch.cli.runs.run_hints import hint_for
 from orch.cli.runs.run_line import FLAGS, JOB_FLAGS, SHARED_FLAGS
 from orch.cli.runs.run_placement import announce, warn_if_unfit
+from orch.cli.runs.shell_limit import default_limit
 from orch.model.errors import Forbidden, OrchError
 from orch.model.jobs.state import OWN_FAILURE, State
 from orch.model.values import SECOND
@@ -34,9 +35,11 @@ from orch.sdk.client import api
 from orch.task.pasting import shell_word
 
 if TYPE_CHECKING:
+    from orch.cli.runs.run_streams import RunStreams
     from orch.model.spec.python.run_settings import ProgramSettings
     from orch.sdk.jobs.handle import JobHandle
     from orch.sdk.script.piped_input import PipedInput
+    from orch.task.terminal.frames import Terminal
 
 _LISTED_FLAGS: Final = (
     *run_help.by_purpose(FLAGS),
@@ -64,7 +67,8 @@ def run(call: Call) -> int:
 
     For a script or a command, the current directory is uploaded without the files that git ignores. The output is
     streamed, and the exit code is returned: 124 at the time limit, and 125 for a failure that is not the program's.
-    Ctrl-C and SIGTERM stop the run. With -detach the job ID is printed instead.
+    Ctrl-C and SIGTERM stop the run. With -detach the job ID is printed instead. Unless a stream is redirected, the
+    program can read this terminal, as for input() or breakpoint().
 
     All words after the program are the program's. One of orch's flags there, written with a single dash, is an error,
     unless -- comes before the program.
@@ -133,7 +137,7 @@ def _run_program(call: Call) -> int:
 
     call.send(api.get_status_leader())  # fail before packing if no cluster runs
     is_script = run_line.is_script(call.args[0])
-    piped = None
+    piped = terminal = None
     try:
         settings, slurm = program_settings(settings_of(call), call.args)
         start = partial(start_script if is_script else start_command, slurm=slurm)
@@ -146,7 +150,10 @@ def _run_program(call: Call) -> int:
 
             job = array_run.start_array(call, start, settings)
         else:
-            job, piped = start_with_streams(call, start, settings)
+            terminal = None if slurm else _terminal_for(call)
+            if terminal is not None and terminal.is_shell:
+                settings.setdefault("time_limit", default_limit(call))
+            job, piped = start_with_streams(call, start, settings, terminal)
     except TypeError as error:
         raise Failure(f"Error: {error}") from None
     call.client.region = job.client.region  # a resumed run starts in the region of its checkpoint
@@ -159,10 +166,18 @@ def _run_program(call: Call) -> int:
         warn_if_unfit(call, job)
         return 0
     if not call.on("json"):
-        return attach(call, job, settings, piped)
-    code = attach(replace(call, stdout=call.stderr), job, settings, piped)
+        return attach(call, job, settings, piped, terminal)
+    code = attach(replace(call, stdout=call.stderr), job, settings, piped, terminal)
     call.prints_data(record_of(call, job.id))
     return code
+
+
+def _terminal_for(call: Call) -> Terminal | None:
+    from orch.cli.runs.run_terminal import is_interactive_shell, wanted_terminal
+
+    if call.on("detach") or call.has("cron") or call.on("stdin"):
+        return None
+    return wanted_terminal(call, is_shell=is_interactive_shell(call.args))
 
 
 def _report_schedule(call: Call, job: JobHandle) -> None:
@@ -176,8 +191,20 @@ def _report_schedule(call: Call, job: JobHandle) -> None:
     call.warn(f"The next launch is at {launch}. `{forcing}` launches a run now, and `{stopping}` ends the schedule")
 
 
-def attach(call: Call, job: JobHandle, settings: ProgramSettings, piped: PipedInput | None) -> int:
-    """Follow a run to its end, and return its exit code. An array has no `piped` input."""
+def attach(
+    call: Call,
+    job: JobHandle,
+    settings: ProgramSettings,
+    piped: PipedInput | None,
+    terminal: Terminal | None = None,
+    *,
+    rejoins: bool = False,
+) -> int:
+    """Follow a run to its end, and return its exit code. An array has no `piped` input.
+
+    `rejoins`: the run is a shell that another command has started. Raises: Left if that shell cannot be had.
+    """
+    from orch.cli.runs.run_terminal import Left
     from orch.sdk.jobs.job_text import Deadlock
 
     try:
@@ -188,7 +215,15 @@ def attach(call: Call, job: JobHandle, settings: ProgramSettings, piped: PipedIn
 
                 return follow_array(call, job, settings)
             forward_run(call, job, call.texts("port"), into=stack)
-            problem, stream_error, stderr = _follow(call, job, piped)
+            problem, stream_error, stderr = _follow(call, job, piped, terminal, rejoins=rejoins)
+    except Left as left:
+        if left.reason == "escape":
+            call.warn()
+            explain_hold(call, job.id)
+            return 0
+        if rejoins:
+            raise
+        raise Failure(f"Error: another terminal has taken over the shell of job {job.id}") from None
     except Deadlock as error:
         job.stop()
         raise Failure(f"Error: {error}\nStopped job {job.id}. With -detach, it would start after its parent") from error
@@ -199,7 +234,7 @@ def attach(call: Call, job: JobHandle, settings: ProgramSettings, piped: PipedIn
             call.warn(f"`{call.command_for('job outputs', job.id)}` downloads the outputs so far")
         _suggest_resume(call, job)
         if piped is not None:
-            name_left_files(call, job)
+            _name_left_files(call, job)
         return SIGNALLED + (signal.SIGTERM if isinstance(interrupt, _Terminated) else signal.SIGINT)
     note = _collect(call, job)
     code = _explain_failure(call, job, problem) if problem else 0
@@ -227,7 +262,7 @@ def _collect(call: Call, job: JobHandle) -> str:
     return files_note(job.client, (job.namespace, job.id))
 
 
-def name_left_files(call: Call, job: JobHandle) -> None:
+def _name_left_files(call: Call, job: JobHandle) -> None:
     """Name the new and the edited files of a run that was stopped."""
     from orch.sdk.jobs.stored_files import files_note
 
@@ -266,14 +301,23 @@ def _explain_failure(call: Call, job: JobHandle, problem: str) -> int:
     return state["ExitCode"] or OWN_FAILURE
 
 
-def _follow(call: Call, job: JobHandle, piped: PipedInput) -> tuple[str, str, str]:
+def _follow(
+    call: Call, job: JobHandle, piped: PipedInput, terminal: Terminal | None, *, rejoins: bool
+) -> tuple[str, str, str]:
     """Copy the script's streams until its exit. Returns why the script failed, why a stream did, and stderr's end."""
     from orch.cli.runs.run_streams import RunStreams
-    from orch.sdk.jobs.job_text import Deadlock
 
     over = Event()
     Thread(target=_announce_requeues, args=(call, job, over), daemon=True).start()
-    streams = RunStreams(call, job, piped, over)
+    with ExitStack() as stack:
+        streams = RunStreams(call, job, piped, over, terminal, rejoins=rejoins, into=stack)
+        return _await_exit(call, job, streams, over), streams.finish(), streams.stderr_tail
+
+
+def _await_exit(call: Call, job: JobHandle, streams: RunStreams, over: Event) -> str:
+    """Why the script has failed. Sets `over`."""
+    from orch.sdk.jobs.job_text import Deadlock
+
     problem = ""
     try:
         import_module("orch.sdk.jobs.stored_files")  # while the task starts, instead of after its exit
@@ -285,6 +329,8 @@ def _follow(call: Call, job: JobHandle, piped: PipedInput) -> tuple[str, str, st
     except OrchError as error:
         problem = str(error).partition("\n")[0]  # the rest is the end of stderr, which is on the screen
     except KeyboardInterrupt:
+        if streams.terminal is not None:
+            streams.terminal.handle_interrupt()
         with suppress(KeyboardInterrupt, OrchError):
             _stop_and_wait(call, job)
             over.set()
@@ -292,7 +338,7 @@ def _follow(call: Call, job: JobHandle, piped: PipedInput) -> tuple[str, str, st
         raise
     finally:
         over.set()
-    return problem, streams.finish(), streams.stderr_tail.decode(errors="replace")
+    return problem
 
 
 def _stop_and_wait(call: Call, job: JobHandle) -> None:

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, suppress
+from dataclasses import replace
 from threading import Event, Lock, Thread
 from typing import Final, final
 
 from orch.cli.command import Call
 from orch.cli.failure import Failure
 from orch.cli.runs.run_hints import TAIL_BYTES
+from orch.cli.runs.run_terminal import RunTerminal
 from orch.model.errors import OrchError
 from orch.model.jobs.state import State
 from orch.model.spec.python.run_settings import RunSettings
@@ -20,6 +22,8 @@ from orch.sdk.jobs.handle import JobHandle
 from orch.sdk.script.attached_output import AttachedOutput
 from orch.sdk.script.piped_input import PipedInput
 from orch.task.processes.standard_input import FILE
+from orch.task.terminal.frames import Terminal
+from orch.task.terminal.transcript import SEQUENCE
 
 SAME_OUTAGE_SECONDS: Final = 60.0
 SILENT_SECONDS: Final = 10.0
@@ -29,13 +33,14 @@ MAY_WAIT: Final = (
 )
 DEBUGGER_PROMPT: Final = b"(Pdb) "
 DEBUGGER_ADVICE: Final = (
-    "The program has reached a breakpoint, but a run has no terminal. Pipe the debugger's commands in, as in "
-    "`printf 'p x\\nc\\n' | {0} run ...`, skip breakpoints with `-env PYTHONBREAKPOINT=0`, or debug in `{0} shell`"
+    "The program has reached a breakpoint, but this run has no terminal. Type the command on a terminal without a "
+    "redirection, pipe the debugger's commands in, as in `printf 'p x\\nc\\n' | {0} run ...`, or skip breakpoints with "
+    "`-env PYTHONBREAKPOINT=0`"
 )
 
 
 def start_with_streams(
-    call: Call, start: Callable[..., JobHandle], settings: RunSettings
+    call: Call, start: Callable[..., JobHandle], settings: RunSettings, terminal: Terminal | None
 ) -> tuple[JobHandle, PipedInput]:
     """Start a run that gets this command's input, and whose node keeps the whole of a redirected output."""
     is_attached = not (call.on("detach") or call.has("cron"))
@@ -45,7 +50,7 @@ def start_with_streams(
             piped = PipedInput(reads_all=call.on("stdin"), is_attached=is_attached, into=stack)
         except OSError as error:
             raise Failure(f"Error: cannot read the standard input: {error}. Without input, add </dev/null") from None
-        job = start(settings, piped.files, *call.args, whole_output=is_redirected)
+        job = start(settings, piped.files, *call.args, whole_output=is_redirected, terminal=terminal)
     if piped.warning:
         call.warn(piped.warning)
     return job, piped
@@ -53,9 +58,19 @@ def start_with_streams(
 
 @final
 class RunStreams:
-    """Copies the streams until `over` is set and the output has ended."""
+    """Copies the streams until `over` is set and the output has ended. A run's `terminal` lasts until `into` closes."""
 
-    def __init__(self, call: Call, job: JobHandle, piped: PipedInput, over: Event) -> None:
+    def __init__(
+        self,
+        call: Call,
+        job: JobHandle,
+        piped: PipedInput,
+        over: Event,
+        terminal: Terminal | None,
+        *,
+        rejoins: bool,
+        into: ExitStack,
+    ) -> None:
         self._call = call
         self._job = job
         self._piped = piped
@@ -63,22 +78,33 @@ class RunStreams:
         self._lock = Lock()
         self._last_seen: dict[str, float] = {}
         self._missing: list[str] = []
-        self.stderr_tail = b""
+        self._stderr_tail = b""
         self._input_error = ""
         self._has_met_debugger = False
         self._last_output = time.monotonic()
-        self._copiers = [Thread(target=self._copy, args=(kind,), daemon=True) for kind in ("stdout", "stderr")]
+        self.output = AttachedOutput(job, over, self._on_pause, lambda gap: self._on_gap("output", gap))
+        self.terminal = None
+        if terminal is not None:
+            self.terminal = RunTerminal(call, self, is_shell=terminal.is_shell, rejoins=rejoins, into=into)
+        self._copiers = [Thread(target=self._copy_logs, args=(kind,), daemon=True) for kind in ("stdout", "stderr")]
         for copier in self._copiers:
             copier.start()
         if piped.is_streamed:
             Thread(target=self._send_input, daemon=True).start()
             Thread(target=self._explain_silence, daemon=True).start()
 
+    @property
+    def stderr_tail(self) -> str:
+        """The end of stderr, without a terminal's colors."""
+        return SEQUENCE.sub(b"", self._stderr_tail).decode(errors="replace")
+
     def finish(self) -> str:
         """Wait for the end of the output. Returns an error if the input or a redirected stdout is incomplete."""
+        if self.terminal is not None:
+            self.terminal.finish()
         for copier in self._copiers:
             join(copier)
-        has_input = self._piped.has_been_read() or FILE in self._piped.files
+        has_input = self._piped.has_been_read() or FILE in self._piped.files or self.terminal is not None
         if self._has_met_debugger and not has_input:
             self._call.warn(DEBUGGER_ADVICE.format(self._call.program))
         if self._input_error:
@@ -94,28 +120,34 @@ class RunStreams:
                 self._call.warn(f"{what}: {reason}")
             self._last_seen[what] = time.monotonic()
 
-    def _copy(self, kind: str) -> None:
-        target = self._call.stdout if kind == "stdout" else self._call.stderr
-        missing = self._missing if kind == "stdout" else []
+    def _on_pause(self, error: OrchError) -> None:
+        self._warn_once("Output paused, reconnecting", error)
 
-        def on_gap(gap: str) -> None:
-            missing.append(gap)
-            self._warn_once(f"Some of the run's {kind} is missing", gap)
+    def _on_gap(self, kind: str, gap: str) -> None:
+        if kind == "stdout":
+            self._missing.append(gap)
+        self._warn_once(f"Some of the run's {kind} is missing", gap)
 
-        def on_pause(error: OrchError) -> None:
-            self._warn_once("Output paused, reconnecting", error)
+    def _copy_logs(self, kind: str) -> None:
+        self.copy(kind, lambda output: output.chunks(kind, skips_rank_0=self.terminal is not None))
 
+    def copy(self, kind: str, chunks: Callable[[AttachedOutput], Iterator[bytes]]) -> None:
+        """Show a log, and report its gaps."""
         try:
-            for chunk in AttachedOutput(self._job, self._over, on_pause, on_gap).chunks(kind):
-                target.write_raw(chunk)
-                self._last_output = time.monotonic()
-                if kind == "stderr":
-                    self.stderr_tail = (self.stderr_tail + chunk)[-TAIL_BYTES:]
-                self._has_met_debugger |= DEBUGGER_PROMPT in chunk
+            for chunk in chunks(replace(self.output, on_gap=lambda gap: self._on_gap(kind, gap))):
+                self.show(kind, chunk)
         except (OrchError, OSError) as error:
-            if not isinstance(error, BrokenPipeError):  # as with `| head`, the reader wants no more
-                missing.append(f"its end is missing ({error})")
+            if kind == "stdout" and not isinstance(error, BrokenPipeError):  # as with `| head`, which wants no more
+                self._missing.append(f"its end is missing ({error})")
             self._warn_once("No more output", error)
+
+    def show(self, kind: str, data: bytes) -> None:
+        """Write to `stdout` or `stderr`. Raises: OSError."""
+        (self._call.stdout if kind == "stdout" else self._call.stderr).write_raw(data)
+        self._last_output = time.monotonic()
+        if kind == "stderr":
+            self._stderr_tail = (self._stderr_tail + data)[-TAIL_BYTES:]
+        self._has_met_debugger |= DEBUGGER_PROMPT in data
 
     def _explain_silence(self) -> None:
         """A task cannot tell whether its program waits for input, and a slow writer looks like an absent writer."""

@@ -25,7 +25,7 @@ class ScriptRun(RunBlock):
 
 
 class ShellRun(RunBlock):
-    """A run that only waits for an interactive session."""
+    """A run of `bash`, or a run that only waits for the shells that enter it."""
 
     NAME = "OrchShellRun"
 

@@ -342,7 +342,7 @@ class ScriptRun(TypedDict, total=False):
 
 
 class ShellRun(TypedDict, total=False):
-    """A run that only waits for an interactive session."""
+    """A run of `bash`, or a run that only waits for the shells that enter it."""
 
     Detached: Sent[bool]
 

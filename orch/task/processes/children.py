@@ -32,17 +32,24 @@ def cannot_start(command: Sequence[str], error: OSError) -> int:
     return 126
 
 
-def run_all(command: Sequence[str], environments: Sequence[Mapping[str, str]], check: Callable[[], str]) -> int:
+def run_all(
+    command: Sequence[str],
+    environments: Sequence[Mapping[str, str]],
+    check: Callable[[], str],
+    *,
+    is_shell: bool = False,
+) -> int:
     """Run the command once in each environment. Returns the first exit code that is not 0.
 
-    Where `WORLD_SIZE` is above 1, each line of output starts with the rank.
+    Where `WORLD_SIZE` is above 1, each line of output starts with the rank, except for a shell.
     `check` is called while the processes run; a text that it returns is printed, and fails the task.
     """
     children: list[subprocess.Popen[bytes]] = []
     signals: list[int] = []
     stops: list[Stop] = []
     copiers: list[threading.Thread] = []
-    inputs = [open_input() for _ in environments]  # forks, so before any thread or handler exists
+    # This forks, so it comes before any thread or handler.
+    inputs = [open_input(is_first=not index) for index in range(len(environments))]
     stop_numbers = stop_signals()
 
     def forward(number: int, _: object) -> None:
@@ -59,7 +66,7 @@ def run_all(command: Sequence[str], environments: Sequence[Mapping[str, str]], c
         atexit.register(signal.signal, getattr(signal, name), signal.SIG_IGN)
     try:
         for variables, stdin in zip(environments, inputs):  # an image may have Python 3.9
-            pipe = subprocess.PIPE if variables.get("WORLD_SIZE", "1") != "1" else None
+            pipe = subprocess.PIPE if variables.get("WORLD_SIZE", "1") != "1" and not is_shell else None
             children.append(child := subprocess.Popen(command, env=variables, stdin=stdin, stdout=pipe, stderr=pipe))
             for source, target in ((child.stdout, sys.stdout), (child.stderr, sys.stderr)):
                 if source is not None:

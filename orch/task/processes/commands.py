@@ -55,6 +55,11 @@ def find_program(name: str, *, is_entered: bool = False) -> str:
     return found or name
 
 
+def find_shell(name: str) -> str:
+    """As `find_program`, but an image may have only `sh`."""
+    return find_program("sh" if name == "bash" and not shutil.which(name) else name)
+
+
 def interpreter_for(program: str) -> list[str]:
     """A shell for a shell script without a `#!` line, which the system would refuse to execute; otherwise nothing."""
     try:

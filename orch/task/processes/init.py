@@ -27,7 +27,7 @@ def leave_process_one() -> None:
     if sys.platform == "linux":
         before = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
         if child := os.fork():
-            _exit_like(finish_input(_wait_for(child)))
+            exit_like(finish_input(_wait_for(child)))
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
     if stdin is not None:
         os.dup2(stdin, 0)
@@ -60,7 +60,8 @@ def _wait_for(child: int) -> int:
     return code
 
 
-def _exit_like(code: int) -> NoReturn:
+def exit_like(code: int) -> NoReturn:
+    """Exit as a child has, whose code is minus its signal if it has died of one."""
     if code >= 0:
         os._exit(code)
     if sys.platform == "linux" and os.getpid() != 1:  # the supervisor reports the signal

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from .. import environment
 from .children import run_all
+from .gang_shell import await_shell, release_members
 
 SIOCGIFADDR = 0x8915
 WARN_SECONDS = 300.0
@@ -24,16 +25,20 @@ ALONE = (
 )
 
 
-def run_member(python: str, command: Sequence[str], *, is_launcher: bool) -> int:
+def run_member(python: str, command: Sequence[str], *, is_launcher: bool, is_shell: bool = False) -> int:
     """A launcher such as `torchrun` starts the node's processes itself, so it runs once."""
+    if is_shell and os.environ["NODE_RANK"] != "0":
+        return await_shell()
     count = 1 if is_launcher else max(environment.gpus(), 1)
     environments = [process_variables(os.environ, index, count) for index in range(count)]
     if _has_jax(python):
         cards = ",".join(map(str, range(environment.gpus()))) if is_launcher else ""
         environments = [{**jax_variables(one, cards), **one} for one in environments]
     watch = _Rendezvous()
-    code = run_all(command, environments, watch.check)
+    code = run_all(command, environments, watch.check, is_shell=is_shell)
     watch.check(is_over=code == 0)
+    if is_shell and code == 0:
+        release_members()
     return code
 
 

@@ -13,6 +13,7 @@ import sys
 import time
 from contextlib import suppress
 
+from ..environment import TERMINAL
 from ..layout import OWN
 
 TYPE_CHECKING = False
@@ -33,6 +34,9 @@ SEGMENT = "private-stdin-"
 """With a number, the blob of a segment. An empty segment is the end of the input."""
 RECEIPT = "stdin-read-"
 """With a number, the blob by which a task says that the program has reached that segment."""
+CANNOT_READ = "cannot read the run's standard input: "
+NOT_SENT = "the input was not sent to the run; submit the run with -stdin, or with </dev/null"
+NOT_FIRST = "only rank 0 gets the terminal; pipe the input in, or submit the run with </dev/null"
 RECEIPT_EVERY = 4
 MIN_POLL_SECONDS = 0.02
 MAX_POLL_SECONDS = 2.0
@@ -56,15 +60,19 @@ def unread_bytes(pipe: int) -> int:
     return int(struct.unpack("i", fcntl.ioctl(pipe, termios.FIONREAD, bytes(4)))[0])
 
 
-def open_input() -> int | None:
-    """A new descriptor that reads the input from its start; None if the run has no input."""
+def open_input(*, is_first: bool = True) -> int | None:
+    """A new descriptor that reads the input from its start; None if the process keeps the launcher's input.
+
+    `is_first`: the process is the first of its node. Only that process can get the run's terminal.
+    """
     local = os.environ.get("NOMAD_TASK_DIR")
     if sys.platform == "win32" or not local:
         return None
     if os.path.isfile(f"{local}/{FILE}"):
         return os.open(f"{local}/{FILE}", os.O_RDONLY)
     is_streamed = os.path.exists(f"{local}/{STREAMED}")
-    is_dropped = os.path.exists(f"{local}/{DROPPED}") or (is_streamed and RETRY_OF in os.environ)
+    lacks_terminal = TERMINAL in os.environ and not (is_first and os.isatty(0))
+    is_dropped = lacks_terminal or os.path.exists(f"{local}/{DROPPED}") or (is_streamed and RETRY_OF in os.environ)
     if not is_dropped and not is_streamed:
         return None
     from socket import socketpair
@@ -83,7 +91,7 @@ def open_input() -> int | None:
         with to_parent:  # `to_feeder` stays open here, so an exec of the parent does not look like an exit
             is_wanted = (_offer_placeholder if is_dropped else _offer_first_byte)(reader, writer, to_parent)
             if is_wanted and is_dropped:
-                _fail(local, "the input was not sent to the run; submit the run with -stdin, or with </dev/null")
+                _fail(local, NOT_FIRST if lacks_terminal else NOT_SENT)
         if is_wanted and is_dropped:
             _end(parent)
         elif is_wanted:
@@ -96,7 +104,7 @@ def open_input() -> int | None:
 
 
 def _fail(local: str, reason: object) -> None:
-    print(f"cannot read the run's standard input: {reason}", file=sys.stderr, flush=True)
+    print(f"{CANNOT_READ}{reason}", file=sys.stderr, flush=True)
     with suppress(OSError):
         os.close(os.open(f"{local}/{FAILED}", os.O_WRONLY | os.O_CREAT, 0o600))
 

@@ -27,8 +27,6 @@ SIGVTALRM = 26
 """No script traps this signal, but bash catches all fatal signals as soon as a script has a trap for EXIT."""
 JOINED = ".orch-commands"
 """In the secrets directory: an empty file for each process of `join_stops`, named by its ID and its start time."""
-SESSION_FIFO = "shell.open"
-"""As in `ATTACH` of `orch/cli/commands/shell.py`."""
 SHELLS = frozenset({"sh", "ash", "bash", "busybox", "csh", "dash", "fish", "ksh", "tcsh", "zsh"})
 LAUNCHERS = frozenset({
     "accelerate", "conda", "make", "mamba", "micromamba", "pixi", "timeout", "torch.distributed.launch",
@@ -166,27 +164,10 @@ def _joined() -> list[Process]:
 
 def session_commands() -> list[int]:
     """The commands of `orch run -in`, and those that are typed into a shell, which no stop signal would end itself."""
-    commands = _shell_commands()
+    commands = []
     for process in _joined():
         is_interactive = process.name in SHELLS and not any(process.words[1:])
         commands += _children_by_parent().get(process.pid, []) if is_interactive else [process.pid]
-    return commands
-
-
-def _shell_commands() -> list[int]:
-    """The commands that the user of `orch shell` has typed. Their session is no descendant of the task's first process.
-
-    The session holds a FIFO open, and runs the interactive shell, which no stop signal would end.
-    """
-    fifo = os.path.realpath(f"{os.environ.get('NOMAD_SECRETS_DIR')}/{SESSION_FIFO}")
-    if not os.path.exists(fifo):  # noqa: PTH110
-        return []
-    children = _children_by_parent()
-    commands = []
-    for session, shells in children.items():
-        with suppress(OSError):
-            if fifo in _open_files(session, os.listdir(f"/proc/{session}/fd")):  # noqa: PTH208
-                commands += [command for shell in shells for command in children.get(shell, ())]
     return commands
 
 

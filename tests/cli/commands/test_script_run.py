@@ -164,7 +164,7 @@ def test_an_interrupt_says_how_to_resume_in_the_runs_region_and_to_find_later_fi
         assert call.client.region == "global"
         raise KeyboardInterrupt
 
-    def start_in_a_region(call, start, settings):
+    def start_in_a_region(call, start, settings, terminal):
         job = member.queue("a")
         job.client.region = "global"
         return job, object()

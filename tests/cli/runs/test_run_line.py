@@ -48,7 +48,7 @@ def read(run, monkeypatch):
     """Runs a line up to the submission. Returns what would be submitted: a program, or the words of `job run`."""
     seen = SimpleNamespace()
 
-    def start_with_streams(call, start, settings):
+    def start_with_streams(call, start, settings, terminal):
         seen.words, seen.is_script, seen.token = shlex.join(call.args), start.func is start_script, call.text("token")
         seen.settings = {name: value for name, value in settings.items() if name != "cluster"}
         raise KeyboardInterrupt

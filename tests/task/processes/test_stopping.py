@@ -11,7 +11,6 @@ import psutil
 import pytest
 from uv import find_uv_bin
 
-from orch.cli.commands.shell import ATTACH, HOLD
 from orch.task import entry
 from orch.task.environment import AUTO_SIGNAL, KILL_SIGNAL
 from orch.task.processes import stopping
@@ -105,25 +104,6 @@ def test_without_a_named_signal_the_program_gets_sigterm_only_if_it_handles_that
 )
 def test_after_a_chosen_sigterm_a_scripts(tmp_path, line, after):
     assert stopped(tmp_path, line, AUTO_SIGNAL) == f"training\nsaved SIGTERM\n{after}"
-
-
-def test_a_command_in_the_session_of_a_shell_saves_before_the_task_ends(tmp_path):
-    write(tmp_path, {"code/train.py": TRAINER})
-    names = {"NOMAD_TASK_DIR": str(tmp_path), "NOMAD_SECRETS_DIR": str(tmp_path), "HOME": str(tmp_path)}
-    env = {**os.environ, **names, KILL_SIGNAL: AUTO_SIGNAL}
-    plan = json.dumps({"command": ["sh", "-c", HOLD]})
-    with (
-        subprocess.Popen([sys.executable, entry.__file__, plan], env=env, stdin=subprocess.DEVNULL) as task,
-        subprocess.Popen(["sh", "-c", ATTACH, "sh", "dumb"], env=env, stdin=subprocess.PIPE, text=True) as session,
-    ):
-        try:
-            print("python train.py > out", file=session.stdin, flush=True)
-            wait_until((tmp_path / "code/ready").exists, "the program's start", 30)
-            task.send_signal(signal.SIGINT)
-            task.wait(30)
-            assert (tmp_path / "code/out").read_text() == "training\nsaved SIGTERM\n"
-        finally:
-            kill_tree(session.pid)
 
 
 def test_each_rank_of_a_gang_gets_the_signal_that_it_handles(tmp_path):

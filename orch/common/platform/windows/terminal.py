@@ -4,6 +4,7 @@
 
 from __future__ import annotations
 
+import _thread
 import codecs
 import ctypes
 import msvcrt
@@ -15,7 +16,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from ctypes import byref
 from ctypes.wintypes import DWORD
-from typing import Final, TextIO
+from typing import Final, TextIO, final
 
 assert sys.platform == "win32"
 
@@ -23,6 +24,7 @@ from orch.common.platform.windows import api
 
 COOKED_INPUT: Final = 0x1 | 0x2 | 0x4
 """Ctrl-C as an event, line editing and echo."""
+CTRL_C_EVENT: Final = 0x1
 SEQUENCE_INPUT: Final = 0x200
 SEQUENCE_OUTPUT: Final = 0x1 | 0x4
 NO_AUTO_RETURN: Final = 0x8
@@ -83,6 +85,46 @@ def on_resize(callback: Callable[[], None]) -> None:
 
     with suppress(OSError):  # not a console
         threading.Thread(target=poll, args=(os.get_terminal_size(),), name="console-size", daemon=True).start()
+
+
+def is_foreground() -> bool:
+    """A console has no background jobs."""
+    return True
+
+
+@final
+class Keyboard:
+    """Reads single keys without echo. A context manager, which restores the console at its end."""
+
+    def __init__(self, *, has_signals: bool, on_leave: Callable[[], None]) -> None:
+        """`has_signals`: Ctrl-C acts on this process. A closed console leaves no time to call `on_leave`."""
+        self._cleared = COOKED_INPUT & ~CTRL_C_EVENT if has_signals else COOKED_INPUT
+        self._saved = _mode(0)
+
+    def __enter__(self) -> Keyboard:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        saved, self._saved = self._saved, None
+        if saved is not None:
+            _set_mode(0, saved)
+
+    def take(self) -> bool:
+        """Switch the console's mode."""
+        if self._saved is not None:
+            _set_mode(0, self._saved & ~self._cleared | SEQUENCE_INPUT)
+        return self._saved is not None
+
+    def read(self, size: int) -> bytes:
+        """Up to `size` bytes, once a key is typed. Empty once the console or this object is closed."""
+        with suppress(OSError):
+            return read_input(size) if self.take() else b""
+        return b""
+
+
+def interrupt_main_thread() -> None:
+    """As Ctrl-C does."""
+    _thread.interrupt_main()
 
 
 def _mode(descriptor: int) -> int | None:

@@ -45,8 +45,9 @@ from orch.sdk.launch.uploads.libraries import SAVING, saving_package
 from orch.sdk.launch.uploads.named_copies import warn_of_named_copies
 from orch.sdk.launch.uploads.project_files import Tree, further_files, survey
 from orch.sdk.launch.uploads.upload_rules import rules_of
-from orch.task.environment import HAS_PACKAGES, KILL_SIGNAL, RELEASE_VARIABLE, has_packages
+from orch.task.environment import HAS_PACKAGES, KILL_SIGNAL, RELEASE_VARIABLE, TERMINAL, has_packages
 from orch.task.plan import Plan, UploadRules
+from orch.task.terminal.frames import Terminal
 
 log: Final = logging.getLogger("orch.sdk")
 
@@ -82,6 +83,8 @@ class RunOptions:
     """The inner block of the job's `run` block, under the name of the run's kind."""
     whole_output = False
     """Whether a reader needs every byte of the logs."""
+    terminal: Terminal | None = None
+    """The terminal that the run's program gets."""
 
     def __init__(self, settings: RunSettings, *, declared: type = RunSettings) -> None:
         """Raises: TypeError for a wrong setting, so that it is reported where it is written."""
@@ -215,6 +218,8 @@ class RunOptions:
         settings["env"] = {"PYTHONUNBUFFERED": "1", **variables.task_env()}
         if "endpoint" in self.kind:
             settings["env"][RELEASE_VARIABLE] = self.release
+        if self.terminal is not None:
+            settings["env"][TERMINAL] = self.terminal.text()
         if kill_signal := settings.get("kill_signal"):
             settings["env"][KILL_SIGNAL] = kill_signal
         elif image:

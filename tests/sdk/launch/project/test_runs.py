@@ -47,12 +47,12 @@ def test_each_command_takes_the_profile_and_names_the_file(running, project, com
     assert has_profile(endpoint), ran
     assert [rule["RTarget"] for rule in task_of(endpoint)["Constraints"]] == ["r1"]
 
-    def interrupt(call, job):
+    def interrupt(call, job, *_, **__):
         shells.append(job_of(running, job.id))
         raise KeyboardInterrupt
 
     shells = []
-    monkeypatch.setattr("orch.cli.commands.shell._attach", interrupt)
+    monkeypatch.setattr("orch.cli.commands.script_run.announce", interrupt)
     command("shell", "-profile", "far")
     assert has_profile(shells[0])
 
