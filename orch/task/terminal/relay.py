@@ -268,8 +268,9 @@ class Relay:
             self._keys += body
         elif kind == Kind.SIZE:
             rows, columns = PAIR.unpack(body)
-            set_size(self._ends, rows, columns)
-            self._streams.transcripts[Kind.STDOUT].columns = columns or 80
+            if (columns, rows) != os.get_terminal_size(self._ends.master):
+                set_size(self._ends, rows, columns)
+                self._streams.transcripts[Kind.STDOUT].resize(columns)
         elif kind == Kind.STOPPING:
             self._ends_input_at_stop = True
         elif kind == Kind.HANG_UP:

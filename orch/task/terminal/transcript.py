@@ -33,6 +33,12 @@ class Transcript:
         if self._edits is None:
             self._edits = b""
 
+    def resize(self, columns: int) -> None:
+        """A line editor draws its line again when the window's size changes."""
+        self.columns = columns or self.columns
+        if self._line and self._edits is None:
+            self._edits = b""
+
     def feed(self, output: bytes) -> bytes:
         """The bytes to append to the log."""
         output, self._unfinished = self._unfinished + output, b""

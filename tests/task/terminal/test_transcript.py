@@ -48,6 +48,15 @@ def test_a_typed_line_may_wrap():
     assert logged([b"$ ", [b"abcdef\r"], b"abc \rdef\x1b[A\x1b[CX\r\n"], 1000, columns=5) == b"$ abXdef\n"
 
 
+def test_a_prompt_that_is_drawn_again_for_a_new_size_is_logged_once():
+    transcript = Transcript()
+    log = transcript.feed(b"(Pdb) ")
+    transcript.resize(120)
+    log += transcript.feed(b"\r\x1b[K\r(Pdb) ")
+    transcript.expect_echo(b"c\r")
+    assert log + transcript.feed(b"c\r\n") == b"(Pdb) c\n"
+
+
 def test_a_prompt_is_logged_at_once():
     assert Transcript().feed(b"(Pdb) ") == b"(Pdb) "
 
