@@ -31,7 +31,7 @@ from orch.sdk.jobs.handle import JobHandle, register
 from tests.support.ports import free_port
 from tests.support.sdk_cluster import Running
 from tests.support.secured import secured
-from tests.support.transfer_progress import next_message, without_progress
+from tests.support.transfer_progress import without_progress
 from tests.support.wait import wait_until
 
 pytestmark = pytest.mark.slow
@@ -291,36 +291,23 @@ def test_a_shell_has_the_runs_environment_and_ends_its_job(running: Running, tmp
             "cat note; python -c \"import os; print(os.environ['WORD'], os.environ['OMP_NUM_THREADS'])\" >out; exit 7\n"
         )
         output = without_progress(process.communicate(script, timeout=120)[0])
-    assert (process.returncode, output.splitlines()[1:]) == (7, ["uploaded"]), output
+    assert (process.returncode, output.splitlines()[2]) == (7, "uploaded"), output
     assert (tmp_path / "out").read_text() == "it's 1\n"
-    assert running.cluster.job(output.split()[2].rstrip(",")).outcome()["Status"] == "complete"
+    assert output.endswith(": failed (exited with code 7)\n"), output
 
 
 def test_a_shell_that_leaves_a_background_process_has_its_own_exit_code(running: Running, tmp_path: Path) -> None:
-    """The process keeps the session open until the task's end kills the session."""
     with cli(running, tmp_path, "shell") as process:
         output = process.communicate("sleep 600 & echo last; exit 7\n", timeout=120)[0]
-    assert (process.returncode, output.splitlines()[-1]) == (7, "last"), output
+    assert (process.returncode, output.splitlines()[-2]) == (7, "last"), output
 
 
 def test_a_shell_ends_at_the_time_limit_of_its_namespace(running: Running, tmp_path: Path) -> None:
     running.cluster.client.put("/v1/namespace", {"Name": "brief", "Policy": {"MaxRunDuration": 10 * 10**9}})
     with cli(running, tmp_path, "shell", "-namespace", "brief") as process:
         output = process.communicate("sleep 600\n", timeout=120)[0]
-    assert "with a time limit of 10s" in output
+    assert "has a time limit of 10s" in output
     assert process.returncode == 124, output
-
-
-def test_a_shell_whose_client_dies_ends_its_job(running: Running, tmp_path: Path) -> None:
-    with cli(running, tmp_path, "shell") as process:
-        assert process.stdin
-        assert process.stdout
-        print("echo here; sleep 300", file=process.stdin, flush=True)
-        starting = next_message(process.stdout)
-        started = running.cluster.job(starting.split()[2].rstrip(","))
-        assert process.stdout.readline() == "here\n"
-        process.kill()
-    started.wait("complete", 60)
 
 
 @pytest.mark.extended

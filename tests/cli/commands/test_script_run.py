@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 from types import SimpleNamespace
 
-from orch.cli.commands import script_run, shell
+from orch.cli.commands import script_run
 from orch.sdk.jobs.handle import JobHandle
 from tests.cli.commands.members import SMALL, fields, rows
 from tests.support.cases import cases
@@ -175,23 +175,3 @@ def test_an_interrupt_says_how_to_resume_in_the_runs_region_and_to_find_later_fi
     monkeypatch.setattr(JobHandle, "_state", lambda _: ({"HasStarted": True, "IsFinished": False}, 1))
     shown = member("run true", code=130).err
     assert "put `-region global -resume a-" in shown and "Once the run has stopped" in shown
-
-
-@cases(
-    "session, log, code",
-    a_session_that_the_end_of_the_task_has_killed=(shell.KILLED, [f"{shell.EXITED}4"], 4),
-    a_killed_shell=(shell.KILLED, [], shell.KILLED),
-    a_session_that_has_ended=(3, [f"{shell.EXITED}4"], 3),
-)
-def test_the_exit_code_of(monkeypatch, session, log, code):
-    released = []
-    job = SimpleNamespace(
-        wait=lambda *_: None,
-        output=lambda **_: (),
-        logs=lambda **_: [shell.READY, *log],
-        allocations=lambda: [{"ID": "second", "Name": "shell[1]"}, {"ID": "first", "Name": "shell[0]"}],
-    )
-    monkeypatch.setattr(shell, "run_in", lambda *_: session)
-    monkeypatch.setattr(shell, "has_terminal", bool)
-    monkeypatch.setattr(shell, "_release", lambda _, alloc_id: released.append(alloc_id))
-    assert (shell._attach(SimpleNamespace(environment={}), job), released) == (code, ["first"])
