@@ -12,6 +12,7 @@ from typing import Final
 
 from orch.model.errors import BadRequest
 from orch.sdk.launch.pins.documents import Table
+from orch.task.pasting import shell_word
 
 _PIP_FILES: Final = ("PIP_CONSTRAINT", "PIP_BUILD_CONSTRAINT", "PIP_REQUIREMENT")
 _PIP_VALUES: Final = (
@@ -60,7 +61,7 @@ def _in_upload(name: str, location: str, root: Path) -> str:
     if not path.is_relative_to(root):
         raise BadRequest(
             f"your pip setting {name} names {path}, which is outside the upload {root}: copy the file into the upload "
-            f"and pass `-env {name}=FILE`, or pass `-env {name}=` to install without it"
+            f"and pass `-env {shell_word(name)}=FILE`, or pass `-env {shell_word(name)}=` to install without it"
         )
     return path.relative_to(root).as_posix()
 
