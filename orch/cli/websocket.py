@@ -38,6 +38,7 @@ class WebSocket:
                 redirect_limit=0,  # a redirect would take the token to another host
             )
         except websocket.WebSocketBadStatusException as error:
+            self._connection.close()
             raise error_of(error.status_code, error.resp_body or b"", error.resp_headers) from None
         except (OSError, ValueError, websocket.WebSocketException) as error:
             self._connection.close()
@@ -81,8 +82,10 @@ class WebSocket:
     def hang_up(self) -> None:
         """Make `messages` return, from any thread."""
         self._has_hung_up = True
+        connected = self._connection.sock  # None after `close`
         with suppress(OSError):
-            self._connection.sock.shutdown(socket.SHUT_RDWR)
+            if connected is not None:
+                connected.shutdown(socket.SHUT_RDWR)
 
     def close(self) -> None:
         """Close the connection."""

@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from orch.task.enter import Start
 
 RANK: Final = option("rank", "The rank of the run's task to enter, or the index of its worker.", 0, "n")
+KILLED: Final = 137
 
 
 @contextmanager
@@ -67,17 +68,25 @@ def reject_other_flags(call: Call, allowed: Collection[str], usage: str) -> None
 
 def start_in(call: Call, task: RunTask, start: Start, *, with_terminal: bool, escape: str = "") -> int:
     """Start a command as a run's program starts, connected to this terminal. Returns the exit code."""
-    from orch.cli.commands.alloc.exec import run_in
+    from orch.cli.exec_session import run_in
 
     if with_terminal and (term := call.environment.get("TERM")):
         start = {**start, "term": term}
     session = {"task": task.task, "command": [START_COMMAND, json.dumps(start)]}
-    return run_in(call, task.alloc_id, session, True, with_terminal, escape)
+    return noting_kill(call, task, run_in(call, task.alloc_id, session, True, with_terminal, escape))
+
+
+def noting_kill(call: Call, task: RunTask, code: int) -> int:
+    """Returns the exit code. The end of a task kills its commands, which then print nothing."""
+    if code == KILLED:
+        status = call.command_for("status", task.job_id)
+        call.warn(f"The command was killed, as at the run's memory limit or its end: see `{status}`")
+    return code
 
 
 def enter_shell(call: Call, run: str) -> int:
     """`orch shell RUN`."""
-    from orch.cli.commands.alloc.exec import has_terminal
+    from orch.cli.exec_session import has_terminal
 
     reject_other_flags(call, [RANK.name], f"`{call.program} shell RUN`")
     return start_in(call, chosen_task(call, run), {}, with_terminal=has_terminal(), escape="~")

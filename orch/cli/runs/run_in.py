@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, final
 
 from orch.cli.command import Call
-from orch.cli.commands.alloc.exec import CHUNK, explained, has_terminal
 from orch.cli.display.terminal import is_terminal
+from orch.cli.exec_session import CHUNK, explained, has_terminal
 from orch.cli.failure import Failure
 from orch.cli.runs import run_line
 from orch.cli.runs.entering import chosen_run, reject_other_flags, start_in, tasks_of

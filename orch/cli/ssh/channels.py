@@ -9,7 +9,7 @@ from typing import Any, Final, cast, final, override
 
 import asyncssh
 
-from orch.cli.commands.alloc.exec import CHUNK
+from orch.cli.exec_session import CHUNK
 from orch.cli.ssh.openssh import OWN_FAILURE
 from orch.cli.ssh.processes import Process, Task
 from orch.model.errors import OrchError

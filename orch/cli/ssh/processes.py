@@ -14,7 +14,7 @@ from typing import Final, Literal, final
 
 import aiohttp
 
-from orch.cli.commands.alloc.exec import CHUNK
+from orch.cli.exec_session import CHUNK
 from orch.model.errors import OrchError, SystemFailure
 from orch.sdk.client.request import at
 from orch.sdk.client.sync_client import Client

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from contextlib import closing
 
 from orch.cli.command import Call, command, option, switch
-from orch.cli.commands.alloc.exec import ESCAPE, connect, has_terminal, raw_terminal
+from orch.cli.exec_session import ESCAPE, connect, has_terminal, raw_terminal
 from orch.cli.failure import Failure, said
 from orch.cli.lookup import find_alloc, find_job
 from orch.cli.task_choice import group_of
