@@ -171,6 +171,9 @@ NAMED: Final = {
     "cli/commands/test_wait.py::test_a_timeout_leaves_the_run_going_and_a_stop_is_no_failure_of_the_program": (
         "wait -timeout"
     ),
+    "cli/runs/test_entering_nodes.py::test_all_ranks_get_the_files_and_keep_their_own_edits": (
+        "run -in -rank, alloc exec -rank"
+    ),
     "sdk/test_streams.py::test_other_kinds_of_input": "run -stdin",
     "serving/test_serve.py::test_releases_keep_their_url_and_each_has_its_own_code_secret_and_model": (
         "serve -name -port -check -input -secret"

@@ -25,7 +25,7 @@ from orch.cli.runs import run_help, run_line
 from orch.cli.runs.run_end import explain_hold, record_of, report_end
 from orch.cli.runs.run_flags import settings_of, show_as_flags
 from orch.cli.runs.run_hints import hint_for
-from orch.cli.runs.run_line import FLAGS, JOB_FLAGS, SHARED_FLAGS
+from orch.cli.runs.run_line import FLAGS, IN_FLAGS, JOB_FLAGS, SHARED_FLAGS
 from orch.cli.runs.run_placement import announce, warn_if_unfit
 from orch.cli.runs.shell_limit import default_limit
 from orch.model.errors import Forbidden, OrchError
@@ -43,6 +43,7 @@ if TYPE_CHECKING:
 
 _LISTED_FLAGS: Final = (
     *run_help.by_purpose(FLAGS),
+    *(flag._replace(section="Options for a run that is running") for flag in IN_FLAGS),
     *(flag._replace(section="Options for both") for flag in SHARED_FLAGS),
     *(flag._replace(section="Options for a job file") for flag in JOB_FLAGS),
 )
@@ -75,6 +76,8 @@ def run(call: Call) -> int:
 
     The #SBATCH lines of a Slurm script are defaults for the flags, and so is [tool.orch] in pyproject.toml.
 
+    With -in, the changed files are sent to a running run, and the program starts there, on this terminal.
+
     With -cron and -name, the run is launched on a schedule instead, each time with this upload and these secrets.
 
     A job file is -, a URL, or a name that ends in .hcl, .nomad or .json.
@@ -90,6 +93,12 @@ def run(call: Call) -> int:
     if not line.has_separator:
         run_line.check_program(call.args)
     reject_late_flags(call, (*FLAGS, *SHARED_FLAGS, *COMMON))
+    if call.has("in"):
+        from orch.cli.runs.run_in import run_in_run
+
+        return run_in_run(call)
+    if call.has("rank"):
+        raise Failure("-rank chooses a task of the run that -in names; a new run has -nodes")
     with interrupted_by_sigterm():
         return _run_program(call)
 
@@ -112,7 +121,7 @@ def interrupted_by_sigterm() -> Iterator[None]:
 
 
 def _run_job_file(call: Call) -> int:
-    if wrong := [flag.name for flag in FLAGS if call.has(flag.name)]:
+    if wrong := [flag.name for flag in (*FLAGS, *IN_FLAGS) if call.has(flag.name)]:
         raise Failure(f"-{wrong[0]} applies only to programs, and {call.args[0]} is a job file")
     if len(call.args) > 1:
         raise call.usage_error("Pass one job file; for a command, write `orch run -- COMMAND`")

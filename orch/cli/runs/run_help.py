@@ -26,6 +26,7 @@ Scale      -nodes 2        run on several nodes   -array 0-99  once per index
 Defaults   -profile NAME   choose a profile of [tool.orch] in pyproject.toml
 Control    -detach         print the run's ID and exit   -name NAME  -retries N
 Debug      -keep-on-failure 30m   hold a failed run, so that you can enter it
+Again      -in RUN         send the changed files to a run, and start there
 Schedule   -cron '0 2 * * *' -name nightly
 
 `{program} run -help` describes all flags, also those for job files.

@@ -8,16 +8,17 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from typing import Final, Self, final
+from typing import TYPE_CHECKING, Final, Self, final
 
-from orch.common.run_data.remote import Remote
 from orch.model.errors import Unavailable
 from orch.model.run_data.stored import JobKey
-from orch.sdk.client.run_data import open_remote
 from orch.sdk.client.sync_client import Client
 from orch.sdk.launch import threads
 from orch.sdk.launch.retries import patiently
 from orch.sdk.progress_bar import BYTES, ProgressBar
+
+if TYPE_CHECKING:
+    from orch.common.run_data.remote import Remote
 
 OUTAGE_SECONDS: Final = 120.0
 QUIET_SECONDS = 2.0
@@ -35,6 +36,8 @@ PARTIAL: Final = ".orch-partial-"
 @contextmanager
 def open_store[T](client: Client, job: JobKey, outage_seconds: float, *, space: str = "") -> Iterator[Remote]:
     """The store. Each step of a transfer is retried through an outage of at most this length."""
+    from orch.sdk.client.run_data import open_remote  # slow, and `orch run -in` does without
+
     closed = threading.Event()
     check_cancelled = threads.checker()
 

@@ -5,11 +5,14 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable, Sequence
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from orch.core.run_data.chunks import digest_of
 from orch.sdk.launch.settings.run_inputs import inside
 from orch.sdk.launch.uploads.project_files import is_bare_name
-from orch.task.plan import UploadRules
+
+if TYPE_CHECKING:
+    from orch.task.plan import UploadRules
 
 
 def root_id(root: Path) -> str:
