@@ -74,6 +74,21 @@ def test_a_service_has_exactly_the_releases_that_its_versions_name() -> None:
     assert events["release deleted"] and events["release expired"] and events["snapshot restored"], events
 
 
+SCHEDULE = replace(short_run("crash_leader", "restore", servers=1), has_releases=True, has_schedule=True, gangs=1)
+
+
+def test_a_launch_keeps_its_upload_and_secrets_while_its_schedule_is_replaced() -> None:
+    events = Counter(simulate_run_data(SCHEDULE, None))
+    assert events["launch outlasts its version"] and events["release deleted"] and events["snapshot restored"], events
+
+
+@pytest.mark.parametrize("name", ["a launch gets no upload", "a waiting launch does not keep its release"])
+def test_the_checkers_find_a_launch_that_cannot_start(name: str) -> None:
+    (mutant,) = (mutant for mutant in RUNDATA.mutants if mutant.name == name)
+    with mutant.planted(), pytest.raises(Violation, match="nightly/"):
+        simulate_run_data(SCHEDULE, None)
+
+
 CALLS = replace(short_run("crash_leader", "partition", "transfer", "restore"), has_calls=True, gangs=0)
 
 

@@ -4,6 +4,7 @@
 - `jobs.py`      stands in for users and schedulers: places, stops, loses, purges and collects gangs
 - `ranks.py`     stands in for nodes: follows the leader's cuts, and stores generations
 - `names.py`     users who put, publish, read and delete named data, and what they were promised
+- `releases.py`  users who release a service, and `schedules.py` those who replace a scheduled run
 - `calls.py`     callers and kept workers, whose call logs the leader stores, and what they were promised
 - `history.py`   runs that end, whose results the history keeper stores and evicts, and what their users were promised
 - `allocs.py`    the allocations that these workloads place

@@ -37,6 +37,7 @@ from orch.sim.run_data.history import RUN_PREFIX
 from orch.sim.run_data.names import JOB_PREFIX
 from orch.sim.run_data.ranks import Attempt
 from orch.sim.run_data.releases import SERVICE_ID
+from orch.sim.run_data.schedules import SCHEDULE_ID
 from orch.sim.run_data.segments import new_record
 
 STEP_SECONDS: Final = 0.5
@@ -102,7 +103,7 @@ class Jobs:
         self._attempts = [attempt for attempt in self._attempts if not attempt.is_abandoned and not attempt.has_ended]
 
     def _gangs(self) -> list[Job]:
-        others = JOB_PREFIX, KEPT_PREFIX, RUN_PREFIX, SERVICE_ID
+        others = JOB_PREFIX, KEPT_PREFIX, RUN_PREFIX, SERVICE_ID, SCHEDULE_ID
         return [job for job in self._state().jobs() if not job.id.startswith(others)]
 
     def _is_wanted(self, attempt: Attempt) -> bool:

@@ -18,7 +18,7 @@ from orch.core.state.apply import segments as apply_segments
 from orch.core.state.run_data import named_data, stored
 from orch.core.state.snapshots import restoring
 from orch.core.state.snapshots.undone_exits import UndoneExits
-from orch.core.state.workloads import job_history
+from orch.core.state.workloads import job_history, releases
 from orch.core.watchers import history
 from orch.core.watchers.calls import CallQueue
 from orch.core.watchers.kept_calls import KeptCalls
@@ -111,6 +111,8 @@ RUN_DATA_MUTANTS: Final = (
     Mutant("a restore frees the numbers of versions", restoring, "keep_numbers", always(None)),
     Mutant("a missing release is registered", apply_jobs, "check_release", always(None)),
     Mutant("a job does not own its releases", apply_stored, "_follow_releases", always(None)),
+    Mutant("a launch gets no upload", apply_stored, "_give_launch_its_upload", always(None)),
+    Mutant("a waiting launch does not keep its release", releases, "_launched_releases", always(set())),
     Mutant("a peer that sends other content is asked again", swarm.Swarm, "shun", always(False)),
     Mutant("each node ranks its peers in another order", swarm.Swarm, "_asks", instead(_asking_all)),
     Mutant("one ticket opens every node", tracker.Tracker, "_secret_of", always(b"secret")),

@@ -51,6 +51,8 @@ class RunDataOptions:
     loss: float
     has_names: bool = False
     has_releases: bool = False
+    has_schedule: bool = False
+    """The releases are those of a scheduled run, and not of a service."""
     has_calls: bool = False
     has_history: bool = False
     """Excludes gangs, whose workload stands in for the history keeper."""
@@ -77,6 +79,7 @@ def draw_run_data_options(seed: int) -> RunDataOptions:
         loss=rng.choice((0.0, 0.0, 0.002, 0.02)),
         has_names=seed % 2 == 1,
         has_releases=seed % 4 == 2,
+        has_schedule=seed % 8 == 6,
         has_calls=seed % 4 == 3,
         peers=rng.choice((0, 3, 6)),
         fold_rows=rng.choice((2, 4, 256)),

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from itertools import count
 from random import Random
-from typing import Final, final
+from typing import Final
 
 from orch.core.run_data import protocol, rules
 from orch.core.state.run_data import stored
@@ -25,16 +25,17 @@ from orch.sim.run_data.client import Client
 from orch.sim.run_data.segments import new_record
 
 SERVICE_ID: Final = "served"
-JOB: Final = (NAMESPACE, SERVICE_ID)
 USERS: Final = 2
 
 
-@final
 class Releases:
     """`offer` gives a command to the leader, which may lose or reject the command."""
 
+    job_id = SERVICE_ID
+
     def __init__(self, client: Client, offer: Callable[[Command], None]) -> None:
         self._client = client
+        self._key = NAMESPACE, self.job_id
         self._servers = client.servers
         self._state = client.checkers.state
         self._offer = offer
@@ -59,7 +60,7 @@ class Releases:
             await asyncio.sleep(self._rng.uniform(0, 0.8))
             choice = self._rng.random()
             if choice < 0.03:
-                self._offer(JobDeregister(namespace=NAMESPACE, job_id=SERVICE_ID, purge=True))
+                self._offer(JobDeregister(namespace=NAMESPACE, job_id=self.job_id, purge=True))
             elif choice < 0.3 and self._committed:
                 self._register(self._rng.choice(self._committed))
             else:
@@ -72,28 +73,37 @@ class Releases:
         contents = self._client.draw_contents()
         await self._client.send(contents)
         record = new_record(serial, contents, name=upload_name(release), kind="input", is_upload=True)
-        await self._client.ask(protocol.COMMIT, protocol.Commit(job=JOB, records=(record,)))
+        await self._client.ask(protocol.COMMIT, protocol.Commit(job=self._key, records=(record,)))
         self._committed.append(release)
-        variable = StoredVariable(namespace=NAMESPACE, path=variable_path(SERVICE_ID, release))
+        variable = StoredVariable(namespace=NAMESPACE, path=variable_path(self.job_id, release))
         self._offer(VarApplyState(op="set", var=variable))
         await asyncio.sleep(self._rng.choice((0.1, 0.1, 1.0)))
         if self._rng.random() < 0.8:
             self._register(release)
 
     def _register(self, release: str) -> None:
+        self._offer(JobRegister(job=self._job(release)))
+
+    def _job(self, release: str) -> Job:
         group = TaskGroup(name="g", count=self._rng.randrange(3), tasks=(Task(name="t"),))
         options = JobOptions(run=Run(endpoint=EndpointRun(release=release)))
-        job = Job(id=SERVICE_ID, namespace=NAMESPACE, type=SERVICE, task_groups=(group,), orch=options)
-        self._offer(JobRegister(job=job))
+        return Job(id=SERVICE_ID, namespace=NAMESPACE, type=SERVICE, task_groups=(group,), orch=options)
+
+    def _named(self) -> set[str]:
+        return {release_of(version) for version in self._state().job_versions(*self._key)}
+
+    def _may_outlast_versions(self) -> set[str]:
+        """The releases that the job may have although no version names them."""
+        return set()
 
     def check(self, *, is_restore: bool) -> None:
         """Check the state after a log entry. Raises: Violation."""
         state = self._state()
-        records = (*state.data_records((*JOB, 0)), *state.data_records(stored.owner_of(state, JOB)))
+        records = (*state.data_records((*self._key, 0)), *state.data_records(stored.owner_of(state, self._key)))
         uploads = {release_in(record.name): record for record in records}
-        named = {release_of(version) for version in state.job_versions(*JOB)}
+        named = self._named()
         owned = {release for release, record in uploads.items() if record.job_index}
-        if named != owned:
+        if not named <= owned <= named | self._may_outlast_versions():
             raise Violation("releases", f"the versions name {sorted(named)}, but the job has {sorted(owned)}")
         with_variable = {variable.path.rpartition("/")[2] for variable in state.variables(NAMESPACE)}
         if not is_restore:

@@ -30,6 +30,7 @@ from orch.sim.run_data.names import Names
 from orch.sim.run_data.options import DELETION_DELAY, RunDataOptions
 from orch.sim.run_data.peers import Peers
 from orch.sim.run_data.releases import Releases
+from orch.sim.run_data.schedules import Schedules
 from orch.sim.run_data.servers import Servers
 from orch.sim.story import Story
 
@@ -71,7 +72,7 @@ class _Run:
         client = Client(servers, self._checkers)
         self._jobs = Jobs(client)
         self._names = Names(client, self._jobs.offer)
-        self._releases = Releases(client, self._jobs.offer)
+        self._releases = (Schedules if servers.options.has_schedule else Releases)(client, self._jobs.offer)
         self._calls = Calls(client, self._jobs.offer)
         self._history = History(client, self._jobs.offer)
         self._peers = Peers(client)

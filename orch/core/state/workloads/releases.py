@@ -1,7 +1,8 @@
 """Queries about the uploads of the releases of an endpoint or a schedule.
 
 An upload waits with the job index 0, and expires, until a job version names its release. From then on the upload
-belongs to the job, until no version names the release. A release's variable is deleted with its upload.
+belongs to the job, until neither a version nor an unfinished launch names the release. A release's variable is deleted
+with its upload.
 """
 
 from __future__ import annotations
@@ -9,14 +10,23 @@ from __future__ import annotations
 from orch.core.state.run_data import stored
 from orch.core.state.snapshot import Snapshot
 from orch.model.errors import BadRequest
-from orch.model.jobs.job import Job
+from orch.model.jobs.job import DEAD, Job
 from orch.model.run_data.names import PACKAGES_PREFIX, release_of, variable_path
 from orch.model.run_data.stored import RELEASE, DataRecord, JobKey, release_in, upload_name
 
 
 def named_releases(state: Snapshot, job: JobKey) -> set[str]:
-    """The releases that a replica or a revert may need."""
-    return {release_of(version) for version in (*state.job_versions(*job), *state.kept_versions(*job))} - {""}
+    """The releases that a replica, a launch or a revert may need."""
+    versions = (*state.job_versions(*job), *state.kept_versions(*job))
+    return {*map(release_of, versions), *_launched_releases(state, job)} - {""}
+
+
+def _launched_releases(state: Snapshot, job: JobKey) -> set[str]:
+    """A launch reads the secrets of its release whenever its task starts. A purge of the schedule deletes them."""
+    if state.job(*job) is None:
+        return set()
+    launches = (launch for launch in state.jobs_by_parent(*job) if launch.status != DEAD)
+    return {launch.run.release for launch in launches if launch.run is not None}
 
 
 def is_of_unnamed_release(state: Snapshot, record: DataRecord) -> bool:
