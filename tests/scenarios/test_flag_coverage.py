@@ -192,6 +192,8 @@ NAMED: Final = {
     "cli/runs/test_repeats.py::test_the_flags_of_a_retry_replace_only_their_resources": (
         "retry -detach -name -gpus -gpu-model -cpus -memory -disk -time-limit -constraint -node-pool -priority"
     ),
+    "server/history/test_retries.py::test_the_secrets_must_be_passed_again": "retry -secret -env-file",
+    "cli/ssh/test_ssh.py::test_a_rank_is_chosen_and_the_runs_end_closes_the_connection": "ssh -config -rank",
     "cli/runs/test_repeats.py::test_each_launch_has_the_newest_release_and_the_newest_input": "run -cron -time-zone",
     "sdk/test_holds.py::test_a_failed_run_is_entered_extended_and_released": "run -keep-on-failure",
     "cli/runs/test_repeats.py::test_a_member_hears_only_of_their_own_runs": "webhook apply -mine, webhook delete -mine",

@@ -183,18 +183,19 @@ class Server:
 
     def respond(self, packet: bytes) -> bytes:
         """The response to a packet of at least five bytes. Both are without their lengths."""
-        if packet[0] == INIT:
+        kind, request_id = struct.unpack_from(">B4s", packet)
+        if kind == INIT:
             offers = (string(name) + string(b"2" if b"statvfs" in name else b"1") for name in self._extensions)
             return struct.pack(">BI", VERSION, 3) + b"".join(offers)
         try:
-            response = self._handle(packet[0], Request(packet[5:]))
+            response = self._perform(kind, Request(packet[5:]))
         except OSError as error:
             response = status(STATUS_OF_ERRNO.get(error.errno or 0, FAILURE), error.strerror or "Failure")
         except (struct.error, ValueError, OverflowError) as error:
             response = status(BAD_MESSAGE, str(error))
-        return bytes([response.kind]) + packet[1:5] + response.body
+        return bytes([response.kind]) + request_id + response.body
 
-    def _handle(self, kind: int, request: Request) -> Response:
+    def _perform(self, kind: int, request: Request) -> Response:
         handler = self._extensions.get(request.string()) if kind == EXTENDED else self._handlers.get(kind)
         if handler is None:
             return status(UNSUPPORTED, "Operation unsupported")
