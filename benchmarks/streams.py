@@ -1,6 +1,6 @@
 """Bulk bytes between a task and a user's commands, on `orch dev`, in turns with a peer.
 
-- `bytes`: random data through a run's stdin and stdout, `alloc exec`, `alloc fs` and a forwarded port. The peer is
+- `bytes`: data through a run's stdin and stdout, `alloc exec`, `alloc fs` and a forwarded port. The peer is
   `orch data put` of as many new bytes.
 - `requests`: HTTP requests through a forwarded port, on one connection and on a new connection each. The peer is the
   same request to the task's own port.
@@ -87,7 +87,7 @@ def environment_of(system: System) -> dict[str, str]:
 
 def start_task(system: System, directory: Path, lines: int, port: int) -> str:
     """Run the job `app`, which logs the lines and then serves HTTP. Returns its allocation."""
-    script = f"cp {directory}/data ../alloc/data; yes {'x' * 79} | head -n {lines}; "
+    script = f"cp {directory}/data ../alloc/file; yes {'x' * 79} | head -n {lines}; "
     script += f"exec {sys.executable} {directory}/server.py {directory}/data {port}"
     document = job("app")
     group = document["TaskGroups"][0]
@@ -108,7 +108,7 @@ def task_rows(system: System, alloc: str, data: Path, lines: int) -> Iterator[tu
     program, size = system.program, data.stat().st_size
     yield "bytes", Row("exec.stdin", system, f"cat {data} | {program} alloc exec {alloc} wc -c", size)
     yield "bytes", Row("exec.stdout", system, f"{program} alloc exec {alloc} cat {data} | wc -c", size)
-    yield "bytes", Row("fs", system, f"{program} alloc fs {alloc} alloc/data | wc -c", size)
+    yield "bytes", Row("fs", system, f"{program} alloc fs {alloc} alloc/file | wc -c", size)
     yield "logs", Row("alloc_logs", system, f"{program} alloc logs {alloc} | wc -l", lines)
 
 
@@ -118,7 +118,7 @@ def orch_rows(system: System, data: Path, lines: int, ports: dict[str, int]) -> 
     new = data.with_name("new")
     yield "bytes", Row("data_put", system, f"{ORCH} data put sample {new} >/dev/null", "")
     yield "bytes", Row("run.stdin", system, f"cat {new}.piped | {ORCH} run wc -c", size)
-    yield "bytes", Row("run.stdout", system, f"{ORCH} run cat {data} | wc -c", size)
+    yield "bytes", Row("run.stdout", system, f"{ORCH} run head -c {size} /dev/zero | wc -c", size)
     yield "logs", Row("logs", system, f"{ORCH} logs -stdout app | wc -l", lines)
     yield "logs", Row("job_logs", system, f"{ORCH} job logs -stdout app | wc -l", lines)
     for way, port in ports.items():

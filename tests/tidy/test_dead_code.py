@@ -31,6 +31,7 @@ CALLED_BY_LIBRARIES: Final = frozenset(
         "_repr_html_",
         "_new_conn",
         "_create_connection",
+        "eof_received",
         "pause_writing",
         "resume_writing",
         "_timer_handle_cancelled",
