@@ -30,6 +30,10 @@ def test_garbage_collection_keeps_the_success_of_a_map_that_was_scaled_to_zero()
     assert outcome.job_outcome(world.state, world.job).status == "complete"
 
 
+def test_garbage_collection_keeps_the_failure_of_a_run_whose_hold_was_stopped():
+    assert violation_of(695882856, "held script") == ""
+
+
 def test_scaling_a_stopped_job_to_zero_does_not_make_it_succeed():
     world = play(StateWorld(KINDS["batch"]), "tick", "submit nowhere", "halt", "scale 0", "tick")
     assert outcome.job_outcome(world.state, world.job).status == "stopped"

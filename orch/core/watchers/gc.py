@@ -28,6 +28,7 @@ from orch.model.errors import UserError
 from orch.model.jobs.job import BATCH, DEAD, SYSBATCH, Job
 from orch.model.nodes.node import DOWN, Node
 from orch.model.options.server import BATCH_EVAL_GC, DEPLOYMENT_GC, EVAL_GC, GC_INTERVAL, JOB_GC, NODE_GC, TOKEN_GC
+from orch.model.runs.holding import keep_on_failure
 from orch.model.scheduling.deployment import Deployment
 from orch.model.scheduling.evaluation import Evaluation
 from orch.model.tenants.security import ACLToken
@@ -85,13 +86,17 @@ def old_evals(
         old = [alloc for alloc in allocs if is_old_alloc(alloc, job, cutoff=cutoff, now=now)]
     old = [alloc for alloc in old if not retention.keeps_alloc(alloc, job if may_run_again else None)]
     if job is not None and not with_batch:
-        old = [alloc for alloc in old if not _records_end_of_items(alloc, job)]
+        old = [alloc for alloc in old if not _records_outcome(alloc, job)]
     return len(old) == len(allocs), tuple(alloc.id for alloc in old)
 
 
-def _records_end_of_items(worker: Allocation, job: Job) -> bool:
-    """Whether the job's outcome may rest on this worker, as it does after a later stop or a scaling to 0."""
-    if worker.job_create_index != job.create_index or not worker.desired_transition.completes_job:
+def _records_outcome(alloc: Allocation, job: Job) -> bool:
+    """Whether the job's outcome may rest on this allocation, as it does after a later stop or a scaling to 0."""
+    if alloc.job_create_index != job.create_index:
+        return False
+    if job.stop and keep_on_failure(job):  # the stop ends a hold, and the failure stays
+        return True
+    if not alloc.desired_transition.completes_job:
         return False
     return job.stop or not any(group.count for group in job.task_groups)
 
