@@ -173,7 +173,7 @@ class _Receiver:
                 yield from map(json.loads, lines)
 
     def _reply(self) -> dict[str, Any]:
-        reply = next(self._replies, {"error": "its task has stopped"})
+        reply: dict[str, Any] = next(self._replies, {"error": "its task has stopped"})
         self.kept = reply.get("kept", {})
         if reply.get("error"):
             raise SystemFailure(f"rank {self._task.rank}: {reply['error']}" if self._task.rank else reply["error"])

@@ -60,9 +60,9 @@ def test_all_ranks_get_the_files_and_keep_their_own_edits(line, run):
     write(Path.cwd(), {"conf": "1"})
     job_id = line("run -detach -nodes 2 -cpus 0.1 sleep 300").out.strip()
     for rank in (0, 1):
-        line(f"exec -rank {rank} {job_id} sh -c 'echo $NODE_RANK > conf'")
+        assert run("exec", "-rank", str(rank), job_id, "sh", "-c", "echo $NODE_RANK > conf").code == 0
     write(Path.cwd(), {"conf": "2"})
-    ran = line(f"run -in {job_id} -rank 1 sh -c 'echo $NODE_RANK $GLOO_SOCKET_IFNAME; cat conf'")
+    ran = run("run", "-in", job_id, "-rank", "1", "sh", "-c", "echo $NODE_RANK $GLOO_SOCKET_IFNAME; cat conf")
     assert ran.out == "1 lo\n2" and "conf was changed in rank 0" in ran.err
     assert line(f"exec {job_id} cat conf ../replaced/rank-0/1/conf").out == "20\n"
     line(f"stop -yes {job_id}")
