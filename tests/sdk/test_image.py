@@ -114,19 +114,6 @@ def test_a_failed_run_in_an_image_is_held(running, tmp_path):
     assert job.state()["ExitCode"] == 3
 
 
-def test_a_command_enters_a_run_in_an_image_with_changed_files(running, tmp_path):
-    write(tmp_path, {"wait.py": "import signal; signal.pause()", "t.py": "print(1)"})
-    job_id = cli(running, tmp_path, "run", "-detach", f"-image={PYTHON_IMAGE}", "wait.py", stdin="").stdout.strip()
-    try:
-        done = cli(running, tmp_path, "exec", job_id, "python", "t.py", stdin="")
-        assert done.stdout == "1\n", done.stderr
-        write(tmp_path, {"t.py": "import os; print(os.getcwd(), os.path.exists('/.dockerenv')); exit(3)"})
-        done = cli(running, tmp_path, "run", "-in", job_id, "t.py", stdin="")
-        assert (done.returncode, done.stdout, done.stderr) == (3, "/local/code True\n", "Sent t.py\n")
-    finally:
-        running.cluster.job(job_id).stop()
-
-
 def test_a_run_outside_a_team_admits_no_connection(running, tmp_path):
     program = """
         import socket

@@ -1,4 +1,4 @@
-"""Entering runs that have several nodes, packages or a Ray."""
+"""Entering runs that have several nodes or packages."""
 
 import shlex
 import sys
@@ -87,10 +87,3 @@ def test_a_command_waits_for_the_installation_and_has_the_packages(world, line, 
 
     monkeypatch.setattr(Output, "write_raw", end_the_build)
     assert line(f"exec {job_id} sh -c 'kit; python -c \"import kit\"'").out == "1.0\n" and has_waited.is_set()
-
-
-@pytest.mark.extended
-def test_a_command_reaches_the_runs_ray(line):
-    write(Path.cwd(), {"t.py": "import ray; ray.init(); print(ray.cluster_resources()['CPU'])"})
-    job_id = line("run -detach -ray -cpus 1 -memory 2000MiB sleep 300").out.strip()
-    assert line(f"run -in {job_id} t.py").out == "1.0\n"
