@@ -25,13 +25,18 @@ def reconcile_held(view: ClusterReconcileInput, job: Job) -> ReconcileResult | N
         return None
     changes = Changes()
     lose_stopped(view.allocs, view, into=changes)
+    keep_or_end(attempt, view, into=changes)
+    return merged({attempt[0].task_group: changes.freeze()})
+
+
+def keep_or_end(attempt: Sequence[Allocation], view: ClusterReconcileInput, *, into: Changes) -> None:
+    """Leave the held allocations running, or stop them all."""
     live = AllocSet([alloc for alloc in attempt if not alloc.is_terminal])
     if _must_end(attempt, view):
         lost = live.where(lambda alloc: is_lost(alloc, view))
-        stop_members(live - lost, lost, HOLD_ENDED, into=changes)
+        stop_members(live - lost, lost, HOLD_ENDED, into=into)
     else:
-        changes.ignore(live, because="its failed run is held")
-    return merged({attempt[0].task_group: changes.freeze()})
+        into.ignore(live, because="its failed run is held")
 
 
 def _must_end(attempt: Sequence[Allocation], view: ClusterReconcileInput) -> bool:

@@ -45,7 +45,7 @@ class JobStates:
         self._successes: set[str] = set()
         """The allocations whose tasks have finished their work before anything stopped them."""
         self._holds: set[str] = set()
-        """The allocations that have reported a hold before anything stopped them."""
+        """The allocations that have reported a hold in time."""
         self._ends: dict[int, _End] = {}
         """By the job's create index."""
         self._ends_by_items: dict[int, State] = {}
@@ -159,7 +159,10 @@ def _has_just_succeeded(before: Allocation | None, alloc: Allocation) -> bool:
 
 
 def _is_just_held(before: Allocation | None, alloc: Allocation) -> bool:
-    return before is not None and _is_live(before) and any(task.held_since for task in alloc.task_states.values())
+    """A member that was asked to join a hold still confirms its gang's failure while the gang is being stopped."""
+    if before is None or not any(task.held_since for task in alloc.task_states.values()):
+        return False
+    return _is_live(before) or (bool(before.desired_transition.hold) and before.termination_reason == "gang")
 
 
 def _is_live(alloc: Allocation) -> bool:

@@ -104,6 +104,11 @@ def test_dependants_and_webhooks_get_the_failure_at_once_and_only_once():
     assert world.job.status == "dead" and list(world.state.rows("notifications").values()) == notices
 
 
+@pytest.mark.parametrize("seed", [107, 110, 128, 148])
+def test_a_member_that_joins_the_hold_late_confirms_the_failure(seed):
+    assert violation_of(seed, "held gang") == ""
+
+
 def test_a_new_version_runs_after_a_hold():
     world = play(fail(started("held script")), "submit good", "tick", "tick")
     assert shown(world).state == "running" and len(world.allocs()) == 2

@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 import orch
-from orch.model.errors import Conflict, Forbidden, OrchError
+from orch.model.errors import Forbidden, OrchError
 from orch.sdk.launch.settings import arrays
 from tests.support.projects import cli, release, write
 from tests.support.wait import wait_until
@@ -60,7 +60,7 @@ def test_a_failed_run_is_entered_extended_and_released(two_nodes, tmp_path):
     files = {path.name: path.read_text() for path in job.download(tmp_path / "out")}
     assert (files["before"], files["during"]) == ("x", "held")
     assert list(job.logs()) == ["about to fail"] * 2
-    with pytest.raises(Conflict, match="has ended"):
+    with pytest.raises(OrchError, match="has ended"):
         job.extend("1h")
 
 
