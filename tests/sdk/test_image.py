@@ -225,3 +225,11 @@ def test_an_endpoint_runs_in_an_image(running, remote, tmp_path):
         token = endpoint.create_token("test")
         assert {facts(endpoint.url, token)["env"]["NOMAD_ALLOC_INDEX"] for _ in range(4)} == {"0", "1"}
         endpoint.job.stop()
+
+
+def test_a_run_starts_a_child_in_an_image(running, tmp_path):
+    child = (
+        f"orch run -memory 200MiB -image {PYTHON_IMAGE} python3 -c 'import os; print(os.path.exists(\"/.dockerenv\"))'"
+    )
+    done = cli(running, tmp_path, "run", "-memory=400MiB", "sh", "-c", child, stdin="")
+    assert done.stdout == "True\n", done.stderr
