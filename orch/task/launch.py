@@ -20,7 +20,7 @@ def start_upload(plan: Plan, local: str) -> int:
     """As `start`, in the uploaded working directory."""
     os.chdir(f"{local}/code")
     os.environ.setdefault(environment.KILL_SIGNAL, environment.AUTO_SIGNAL)
-    if environment.TERMINAL in os.environ and os.environ.get("NODE_RANK", "0") == "0":
+    if sys.platform != "win32" and environment.TERMINAL in os.environ and os.environ.get("NODE_RANK", "0") == "0":
         from .terminal.start import start_relay
 
         start_relay()
@@ -87,7 +87,7 @@ def start(plan: Plan, local: str, *, is_run: bool = False) -> int:
 
 def _run(plan: Plan, python: str, command: list[str], local: str) -> int:
     """Run the command as the plan says: once for each item, in a gang, or in place of this process."""
-    if environment.TERMINAL in os.environ:
+    if sys.platform != "win32" and environment.TERMINAL in os.environ:
         from .terminal.start import take_terminal
 
         take_terminal()

@@ -7,7 +7,7 @@ import os
 import re
 from collections.abc import Iterable
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from hydra.core.hydra_config import HydraConfig
 from omegaconf import DictConfig, ListConfig, OmegaConf, flag_override
@@ -60,9 +60,10 @@ def move_paths(config: DictConfig, project: Path) -> None:
     _move_paths(config, values, project)
 
 
-def _move_paths(node: DictConfig | ListConfig, values: dict[object, object] | list[object], project: Path) -> None:
+def _move_paths(node: DictConfig | ListConfig, values: dict[Any, Any] | list[Any], project: Path) -> None:
     """`values` is the node without resolved interpolations."""
-    for key, value in values.items() if isinstance(values, dict) else enumerate(values):
+    entries: Iterable[tuple[Any, object]] = values.items() if isinstance(values, dict) else enumerate(values)
+    for key, value in entries:
         if isinstance(value, dict | list):
             _move_paths(node[key], value, project)
         elif (place := place_in(project, value)) is not None:

@@ -19,7 +19,7 @@ from typing import NamedTuple
 from ..processes.standard_input import CANNOT_READ, unread_bytes
 from ..processes.stopping import kill_tree, stop_signals
 from ..readiness import is_ready
-from .client import READ_BYTES, Client
+from .client import READ_BYTES, Client  # type: ignore[attr-defined, unused-ignore]
 from .frames import PAIR, Kind, frame
 from .transcript import Transcript
 

@@ -14,7 +14,7 @@ from pathlib import Path
 from ..environment import TERMINAL
 from ..processes.init import exit_like
 from .frames import PYTHON, SOCKET, Terminal
-from .relay import Ends, Relay, set_size
+from .relay import Ends, Relay, set_size  # type: ignore[attr-defined, unused-ignore]
 
 assert sys.platform != "win32"
 

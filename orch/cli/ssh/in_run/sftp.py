@@ -193,7 +193,7 @@ class Server:
             response = status(STATUS_OF_ERRNO.get(error.errno or 0, FAILURE), error.strerror or "Failure")
         except (struct.error, ValueError, OverflowError) as error:
             response = status(BAD_MESSAGE, str(error))
-        return bytes([response.kind]) + request_id + response.body
+        return struct.pack(">B4s", response.kind, request_id) + response.body
 
     def _perform(self, kind: int, request: Request) -> Response:
         handler = self._extensions.get(request.string()) if kind == EXTENDED else self._handlers.get(kind)

@@ -54,7 +54,7 @@ class KnownParts:
         """Compares the content, because the caller may change an object between two calls."""
         if len(data) < LARGE_BYTES:
             return Part(bytes(data))
-        digest = digest_of(data)
+        digest = digest_of(memoryview(data))
         with self._lock:
             part = self._held.get(digest) or Part(bytes(data))
             self._held[digest] = part
