@@ -220,7 +220,8 @@ def test_a_forward_has_the_runs_own_network(shell):
 
 
 def test_a_rank_is_chosen_and_the_runs_end_closes_the_connection(shell):
-    shell.run(f"orch run -detach -name gang -nodes 2 {SMALL} sleep 1000; orch ssh -config -rank 1 gang > entry")
+    shell.run(f"orch run -detach -name gang -nodes 2 {SMALL} sleep 1000")
+    shell.run(" ".join(["orch", "ssh", "-config", "-rank", "1", "gang", "> entry"]))
     rank = "printenv NOMAD_ALLOC_INDEX"
     lines = f"ssh gang.orch {rank}", f"ssh rank1.gang.orch {rank}", f"orch ssh -rank 1 gang {rank}"
     assert shell.run("; ".join(lines)).split() == ["0", "1", "1"]
