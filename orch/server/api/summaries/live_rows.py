@@ -26,14 +26,13 @@ async def idle_jobs(server: Server, state: Snapshot, namespace: str | None) -> s
 
 async def with_call_logs(server: Server, state: Snapshot, query: Query, rows: Sequence[Any]) -> list[Any]:
     """The rows with the cause of each job's state record. A collected job's row stays as it is."""
-
-    async def completed(row: Any) -> Any:
-        job = state.job(row["Namespace"], row["ID"])
-        if job is None or row["Status"] != State.FAILED:
-            return row
-        return row | await call_log_fields(server, query, job, State.FAILED)
-
-    return list(await asyncio.gather(*map(completed, rows)))
+    failed = {
+        position: call_log_fields(server, query, job, State.FAILED)
+        for position, row in enumerate(rows)
+        if row["Status"] == State.FAILED and (job := state.job(row["Namespace"], row["ID"])) is not None
+    }
+    fields = dict(zip(failed, await asyncio.gather(*failed.values()), strict=True))
+    return [row | fields[position] if position in fields else row for position, row in enumerate(rows)]
 
 
 async def search_jobs(state: Snapshot, query: Query, server: Server) -> dict[str, object]:
