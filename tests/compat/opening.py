@@ -1,9 +1,13 @@
 """Today's server on the data directory of a fixture, and new nodes for the fixture's unfinished runs."""
 
 import asyncio
+import json
 import platform
+import subprocess
+import sys
 import threading
 from contextlib import contextmanager
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -42,6 +46,17 @@ def require_python(fixtures):
     versions = [platform.python_version(), *find_interpreters(PYTHON_INTERPRETERS.of({}))]
     if not any(version.startswith(f"{python_of(fixtures)}.") for version in versions):
         pytest.skip("this host lacks the Python that has pickled the fixture's functions")
+
+
+def json_of(*arguments):
+    """What a command prints that needs no cluster."""
+    command = [Path(sys.executable).with_name("orch"), *map(str, arguments)]
+    return json.loads(subprocess.run(command, capture_output=True, check=True).stdout)
+
+
+def replayed_tables(fixtures, directory):
+    """The rows after a replay of the fixture's log. No server runs, so no row has expired."""
+    return json_of("operator", "raft", "state", "-last-index=0", unpack(fixtures / "server.tar.zst", directory))
 
 
 async def start_server(cluster, options):

@@ -273,8 +273,9 @@ async def record(out):
         with sqlite3.connect(f"file:{cluster.folder}/n1/node.db?mode=ro", uri=True) as database:
             kinds = dict(database.execute("SELECT kind, count(*) FROM records GROUP BY kind"))
         expected = {"token": token, "tables": tables, "node_rows": kinds, "runs": runs, "run_data": recorder.expected()}
-        programs = cluster.folder.glob("n1/alloc/*/main/local/lib/orch_task.zip")
-        (expected["task_program"],) = {hashlib.sha256(path.read_bytes()).hexdigest() for path in programs}
+        (alloc,) = cluster.server.state().allocs_by_job("default", runs["script"])  # an upload of this process
+        program = cluster.folder / f"n1/alloc/{alloc.id}/main/local/lib/orch_task.zip"
+        expected["task_program"] = hashlib.sha256(program.read_bytes()).hexdigest()
         (out / "expected.json.gz").write_bytes(gzip.compress(msgspec.json.encode(expected), mtime=0))
         print("empty tables:", [name for name, rows in tables.items() if not rows], "node rows:", kinds)
         await asyncio.gather(client.close(), anonymous.close())

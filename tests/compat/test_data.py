@@ -1,13 +1,9 @@
 """Data directories and snapshots of every format version open whole."""
 
 import asyncio
-import json
 import sqlite3
-import subprocess
-import sys
 import urllib.request
 from contextlib import asynccontextmanager, closing
-from pathlib import Path
 
 import pytest
 
@@ -15,6 +11,7 @@ from orch import Client, Cluster, RemoteError
 from orch.core.watchers.volumes import claims_of
 from orch.sdk.client.async_client import AsyncClient
 from orch.server.api.http.server import serve
+from tests.compat.opening import json_of, replayed_tables
 from tests.support.cluster import LocalCluster, _listens, local_cluster, until
 from tests.support.many_chunks import shards, uploaded_files
 from tests.support.pinned_data import PINNED, read_expected, unpack
@@ -37,11 +34,6 @@ def expected(fixtures):
     return read_expected(fixtures)
 
 
-def orch(*arguments):
-    command = [Path(sys.executable).with_name("orch"), *map(str, arguments)]
-    return json.loads(subprocess.run(command, capture_output=True, check=True).stdout)
-
-
 def holds(new, old):
     """Whether every old value is there; a later release may add fields."""
     if isinstance(old, dict):
@@ -55,9 +47,9 @@ def holds(new, old):
 @pytest.mark.parametrize("source", ["data directory", "snapshot"])
 def test_every_row_of_every_table_is_read(source, fixtures, expected, tmp_path):
     if source == "snapshot":
-        tables = orch("operator", "snapshot", "state", fixtures / "cluster.snap")
+        tables = json_of("operator", "snapshot", "state", fixtures / "cluster.snap")
     else:
-        tables = orch("operator", "raft", "state", "-last-index=0", unpack(fixtures / "server.tar.zst", tmp_path))
+        tables = replayed_tables(fixtures, tmp_path)
     empty = {name for name, rows in expected["tables"].items() if not rows}
     assert empty <= {"restore_parts", "data_garbage"}  # only during a restore, and during a deletion from a bucket
     for name, rows in expected["tables"].items():
