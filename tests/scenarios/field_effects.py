@@ -139,8 +139,10 @@ OBSERVED: Final = {
         "OrchRun.endpoint owns_secrets  OrchEndpointRun.release"
     ),
     "tests/cli/runs/test_repeats.py::test_each_launch_has_the_newest_release_and_the_newest_input": "OrchRun.release",
-    "tests/sdk/test_holds.py::test_a_gang_is_held_on_every_node": "OrchScriptRun.keep_on_failure",
-    "tests/guarantees/test_holds.py::test_a_detached_shell_is_held_but_has_not_ended": "OrchShellRun.detached",
+    "tests/sdk/test_holds.py::test_a_gang_is_held_on_every_node": "OrchRun.script  OrchScriptRun.keep_on_failure",
+    "tests/guarantees/test_holds.py::test_a_detached_shell_is_held_but_has_not_ended": (
+        "OrchRun.shell  OrchShellRun.detached"
+    ),
     "tests/sdk/test_kept_files.py::test_a_run_keeps_all_but_its_scratch": "OrchRun.scratch",
     "tests/core/state/run_data/test_requests.py::test_new_version_from_an": "OrchRun.commit",
     "tests/cli/runs/test_run_on_terminal.py::test_a_program_runs_from_a_subdirectory": "OrchRun.directory",

@@ -32,6 +32,7 @@ CALLED_BY_LIBRARIES: Final = frozenset(
         "_new_conn",
         "_create_connection",
         "eof_received",
+        "session_started",
         "pause_writing",
         "resume_writing",
         "_timer_handle_cancelled",

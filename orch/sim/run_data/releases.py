@@ -37,22 +37,22 @@ class Releases:
         self._client = client
         self._key = NAMESPACE, self.job_id
         self._servers = client.servers
-        self._state = client.checkers.state
+        self._snapshot = client.checkers.state
         self._offer = offer
         self._rng = Random(f"releases/{client.servers.options.seed}")
         self._serials = count(1)
-        self._tasks: list[asyncio.Task[None]] = []
+        self._loops: list[asyncio.Task[None]] = []
         self._committed: list[str] = []
         self._uploads: dict[str, DataRecord] = {}
         self._with_variable: set[str] = set()
 
     def begin(self) -> None:
         """Start the workload."""
-        self._tasks = [self._servers.spawn(self._use()) for _ in range(USERS)]
+        self._loops = [self._servers.spawn(self._use()) for _ in range(USERS)]
 
     def halt(self) -> None:
         """Stop all users."""
-        for task in self._tasks:
+        for task in self._loops:
             task.cancel()
 
     async def _use(self) -> None:
@@ -90,7 +90,7 @@ class Releases:
         return Job(id=SERVICE_ID, namespace=NAMESPACE, type=SERVICE, task_groups=(group,), orch=options)
 
     def _named(self) -> set[str]:
-        return {release_of(version) for version in self._state().job_versions(*self._key)}
+        return {release_of(version) for version in self._snapshot().job_versions(*self._key)}
 
     def _may_outlast_versions(self) -> set[str]:
         """The releases that the job may have although no version names them."""
@@ -98,7 +98,7 @@ class Releases:
 
     def check(self, *, is_restore: bool) -> None:
         """Check the state after a log entry. Raises: Violation."""
-        state = self._state()
+        state = self._snapshot()
         records = (*state.data_records((*self._key, 0)), *state.data_records(stored.owner_of(state, self._key)))
         uploads = {release_in(record.name): record for record in records}
         named = self._named()

@@ -44,7 +44,7 @@ class Schedules(Releases):
     @override
     def begin(self) -> None:
         super().begin()
-        self._tasks.append(self._servers.spawn(self._launch_and_end()))
+        self._loops.append(self._servers.spawn(self._launch_and_end()))
 
     @override
     def _job(self, release: str) -> Job:
@@ -62,7 +62,7 @@ class Schedules(Releases):
         return self._launched
 
     def _launches(self) -> list[Job]:
-        return sorted(self._state().jobs_by_parent(NAMESPACE, SCHEDULE_ID), key=lambda job: job.id)
+        return sorted(self._snapshot().jobs_by_parent(NAMESPACE, SCHEDULE_ID), key=lambda job: job.id)
 
     async def _launch_and_end(self) -> None:
         while True:
@@ -70,7 +70,7 @@ class Schedules(Releases):
             launches = self._launches()
             if len(launches) < OPEN_LAUNCHES:
                 with suppress(UserError):  # there is no schedule at present
-                    launch = self._launcher.force(self._state(), NAMESPACE, SCHEDULE_ID, now=BEGIN)
+                    launch = self._launcher.force(self._snapshot(), NAMESPACE, SCHEDULE_ID, now=BEGIN)
                     self._offer(JobRegister(job=launch.job))
             elif (job := self._rng.choice(launches)).status == DEAD:
                 self._offer(JobBatchDeregister(jobs=(JobRef(namespace=NAMESPACE, id=job.id, purge=True),)))
@@ -79,7 +79,7 @@ class Schedules(Releases):
 
     @override
     def check(self, *, is_restore: bool) -> None:
-        state = self._state()
+        state = self._snapshot()
         schedule = stored.owner_of(state, (NAMESPACE, SCHEDULE_ID))
         named = self._named()
         contents, with_secrets = {}, set()

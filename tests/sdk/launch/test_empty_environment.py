@@ -37,6 +37,7 @@ class Node:
         (local / "code").mkdir(parents=True, exist_ok=True)
         (local / entry.PLAN).write_text(json.dumps({"command": command}))
         env |= {"PATH": os.defpath, "NOMAD_TASK_DIR": local, "ORCH_PYTHON_CACHE": self.root / "cache"}
+        env["NOMAD_SECRETS_DIR"] = self.root / "secrets"
         start = [self.prefix / "bin/python", entry.__file__, "run"]
         done = subprocess.run(start, env=env, capture_output=True, text=True)
         assert done.returncode == 0, done.stderr

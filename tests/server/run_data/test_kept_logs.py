@@ -12,7 +12,7 @@ import orch
 from orch.common.protocols.messages import CallRequest
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.workloads.outcome import job_outcome
-from orch.model.allocs.alloc import Allocation
+from orch.model.allocs.alloc import Allocation, TaskEvent, TaskState
 from orch.model.command import AllocClientUpdate, ApplyPlanResults
 from orch.model.errors import BadRequest, DiskFull, Forbidden, NoLeader, OrchError, Timeout
 from orch.model.runs.arrays import is_to_be_replaced
@@ -85,11 +85,11 @@ class Kept:
         )
         self.world.do(server.replica.propose(ApplyPlanResults(allocs_updated=(worker,))))
 
-    def end(self, status):
+    def end(self, status, **fields):
         """Whether the leader has the worker replaced, when its node reports this status."""
         server = self.world.parts.server
         worker = server.state().alloc("w")
-        self.world.do(self.logs.replace_workers(worker.node_id, [replace(worker, client_status=status)]))
+        self.world.do(self.logs.replace_workers(worker.node_id, [replace(worker, client_status=status, **fields)]))
         return is_to_be_replaced(server.state().alloc("w"))
 
     def entries(self):
@@ -486,7 +486,9 @@ def test_a_failed_worker_is_replaced_only_for_open_calls_and_otherwise_the_log_c
     for key in keys:
         kept.submit(key)
     kept.exchange().result()
-    assert kept.end("failed") == (keys == "ab")
+    out_of_memory = TaskEvent(type="Terminated", signal=9, details={"oom_killed": "true"})
+    task = TaskState(state="dead", failed=True, events=(out_of_memory,))
+    assert kept.end("failed", task_states={"main": task}) == (keys == "ab")
     assert kept.serve(call=0).outcomes[0].is_error
     assert kept.submit("later") == ((2,) if keys == "ab" else ())
 

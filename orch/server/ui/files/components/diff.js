@@ -9,9 +9,10 @@ const MARKS = { Added: ["+", "ok"], Deleted: ["-", "bad"], Edited: ["~", "warn"]
 const UNCHANGED = [" ", "muted"];
 
 /** The fields of the job schema that are durations in ns. A test compares these names with the schema. */
-const DURATIONS = `ConnectTimeout Delay Grace HealthTimeout HealthyDeadline IdleTimeout Interval KeepWarm KillTimeout
-  LostAfter MaxClientDisconnect MaxDelay MaxRunDuration MinHealthyTime MinRunDuration ProgressDeadline ShutdownDelay Splay
-  Stagger StallTimeout StartTimeout StopAfterClientDisconnect StopOnClientAfter TTL Timeout VaultGrace`.split(/\s+/);
+const DURATIONS = `ConnectTimeout Delay Grace HealthTimeout HealthyDeadline IdleTimeout Interval KeepOnFailure KeepWarm
+  KillTimeout LostAfter MaxClientDisconnect MaxDelay MaxRunDuration MinHealthyTime MinRunDuration ProgressDeadline
+  ShutdownDelay Splay Stagger StallTimeout StartTimeout StopAfterClientDisconnect StopOnClientAfter TTL Timeout
+  VaultGrace`.split(/\s+/);
 /** Names that are durations only in one block. A diff calls a template's `wait` block Template. */
 const DURATIONS_IN = { Template: ["Min", "Max"], IdleGPU: ["After"] };
 
