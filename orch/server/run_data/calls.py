@@ -183,12 +183,13 @@ class CallLogs:
     async def ask(self, method: Method[CallRequest, R], request: CallRequest) -> R:
         """Have the leader serve a request. Raises: OrchError."""
         replica = self._replica
-        await replica.read_barrier()
+        if not replica.leader:
+            await replica.read_barrier()  # waits for the election
         if not (leader := replica.leader):
             raise NoLeader
         call: asyncio.Future[Any]
         if leader == self._rpc.id and method.name == to_server.CALLS.name:
-            call = asyncio.ensure_future(self._serve_after_barrier(request))
+            call = asyncio.ensure_future(self.serve(request))
         else:
             call = asyncio.ensure_future(self._rpc.call_server(leader, method, request, timeout=CALL_SECONDS))
         loss = asyncio.ensure_future(replica.loss_of(leader))

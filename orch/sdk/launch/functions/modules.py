@@ -10,7 +10,6 @@ import ast
 import functools
 import importlib.metadata
 import importlib.util
-import logging
 import pkgutil
 import sys
 from collections import Counter
@@ -25,8 +24,6 @@ from orch.sdk.launch.functions.sources import source_of
 from orch.sdk.launch.uploads.project_files import files_of
 from orch.sdk.launch.uploads.upload import size_of
 from orch.task.calls.pickling import log_once
-
-log: Final = logging.getLogger("orch.sdk")
 
 DYNAMIC_IMPORTS: Final = frozenset({"import_module", "__import__"})
 ANY_MODULE: Final = "*"
@@ -241,17 +238,17 @@ class OwnModules:
 def _small_package(name: str, first: FirstSources) -> Package | None:
     if (package := _package(name, first)) is None or package.sizes().total() <= LARGE_BYTES:
         return package
-    log.warning("package %s is large, so it is not uploaded; if calls need it, name it in an import statement", name)
+    log_once(f"package {name} is large, so it is not uploaded; if calls need it, name it in an import statement")
     return None
 
 
 def _warn_if_large(package: Package) -> None:
     if (sizes := package.sizes()).total() > LARGE_BYTES:
         largest = ", ".join(str(path) for path, _ in sizes.most_common(3))
-        log.warning(
-            "package %s is uploaded with %d MiB (largest: %s); list the files that calls do not need in .gitignore",
-            package.name, sizes.total() >> 20, largest,
-        )  # fmt: skip
+        log_once(
+            f"package {package.name} is uploaded with {sizes.total() >> 20} MiB (largest: {largest}); list the files "
+            "that calls do not need in .gitignore"
+        )
 
 
 def _metadata(name: str) -> dict[str, bytes]:

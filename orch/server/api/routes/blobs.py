@@ -88,9 +88,14 @@ async def blob_owner(server: Server, query: Query, name: str) -> Owner:
 
 async def _demand_submitter(server: Server, query: Query) -> None:
     """Another member's input or call would act with the submitter's uid and secrets. Raises: NotFound, Forbidden."""
-    await existing_job(server, query)
-    job = server.state().job(*job_of(query))
-    query.demand(job is not None and job.nomad_token_id == query.principal.accessor)
+
+    def is_submitter() -> bool:
+        job = server.state().job(*job_of(query))
+        return job is not None and job.nomad_token_id == query.principal.accessor
+
+    if not is_submitter():  # with ACLs, the state was brought up to date before the token was checked
+        await existing_job(server, query)
+    query.demand(is_submitter())
 
 
 @call("/v1/blob/{name}", needs=WRITE_BLOB, is_json=False, gives=None, params=JOB, work=WorkClass.WAITING)
