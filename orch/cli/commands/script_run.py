@@ -15,10 +15,7 @@ from threading import Event, Thread, current_thread, main_thread
 from typing import TYPE_CHECKING, Final
 
 from orch.cli.command import COMMON, Call, command
-from orch.cli.commands.alloc.port_forward import forward_run
-from orch.cli.commands.job import outputs
 from orch.cli.commands.job import run as job_run
-from orch.cli.commands.named_data import name_published
 from orch.cli.failure import Failure
 from orch.cli.late_flags import reject_late_flags
 from orch.cli.runs import run_help, run_line
@@ -213,6 +210,8 @@ def attach(
 
     `rejoins`: the run is a shell that another command has started. Raises: Left if that shell cannot be had.
     """
+    from orch.cli.commands.alloc.port_forward import forward_run
+    from orch.cli.commands.named_data import name_published
     from orch.cli.runs.run_terminal import Left
     from orch.sdk.jobs.job_text import Deadlock
 
@@ -263,6 +262,7 @@ def attach(
 
 def _collect(call: Call, job: JobHandle) -> str:
     """Download the declared outputs, and return the note that names the run's other files."""
+    from orch.cli.commands.job import outputs
     from orch.sdk.jobs.stored_files import files_note
 
     if call.texts("output"):

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import re
 import sys
 import time
 from collections import Counter
@@ -91,17 +90,16 @@ def _caches(cache: Path) -> dict[str, str]:
 
 
 def compile_bytecode(target: Path) -> None:
-    """Compile an environment's modules, which every run would otherwise compile again.
+    """Compile an environment's modules, which every run would otherwise compile again."""
+    import pkgutil
 
-    Directories named `tests` are left out: they are most of the code of packages such as pandas, and programs rarely
-    import them. A file that does not compile is no error, since the import reports that file if a program needs it.
-    """
-    library = str(target / "lib")
     workers = os.environ.get("UV_CONCURRENT_INSTALLS") or concurrency()["UV_CONCURRENT_INSTALLS"]
-    command = [str(target / "bin/python"), "-S", "-W", "ignore", "-m", "compileall", "-qq", "-j", workers]
+    source = pkgutil.get_data(__name__, "bytecode.py")  # in a run, this package is in an archive
+    assert source is not None
+    command = [str(target / "bin/python"), "-S", "-W", "ignore", "-c", source.decode(), str(target / "lib"), workers]
     # No module of the upload, which is the working directory, may hide a module of the standard library.
     variables = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
-    _run([*command, "-x", f"^{re.escape(library)}/.*/tests/", library], variables, target, directory=target)
+    _run(command, variables, target, directory=target)
 
 
 def _run(command: Sequence[str], variables: Mapping[str, str], target: Path, directory: Path | None = None) -> int:

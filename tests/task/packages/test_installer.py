@@ -85,4 +85,4 @@ def test_the_number_of_compilers_follows_the_runs(local, monkeypatch, capfd, var
     (local / "bin").mkdir()
     (local / "bin/python").symlink_to(shutil.which("echo"))
     compile_bytecode(local)
-    assert f" -j {workers} " in capfd.readouterr().err
+    assert capfd.readouterr().err.endswith(f"/lib {workers}\n")
