@@ -90,7 +90,7 @@ class JobStates:
         if held := self._held_state(job, allocs):
             return held
         if job.type in (BATCH, SYSBATCH) and not job.is_template and (job.stop or job.status == DEAD):
-            return self._end_of_batch(job, allocs)
+            return self._end_of_batch(job, allocs) | _after_forgotten_workers(job, state)
         self._ends.pop(job.create_index, None)
         if _count(job):
             self._ends_by_items.pop(job.create_index, None)
@@ -146,6 +146,12 @@ class JobStates:
         if job.type == SYSBATCH:
             return bool(done) and done == {_slot(alloc, job) for alloc in own}
         return len(done) >= _count(job)
+
+
+def _after_forgotten_workers(job: Job, state: Snapshot) -> set[State]:
+    """A map or an array is only scaled to 0, once so many versions have followed that none with workers is stored."""
+    versions = (job, *state.job_versions(job.namespace, job.id))
+    return {State.STOPPED} if has_items(job) and not any(map(_count, versions)) else set()
 
 
 def _belongs_to(alloc: Allocation, job: Job) -> bool:

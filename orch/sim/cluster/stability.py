@@ -39,4 +39,7 @@ def _is_at_rest(job: Job, state: Snapshot) -> bool:
     deployment = state.latest_deployment(job.namespace, job.id)
     if deployment is not None and deployment.status == "running":
         return False
+    allocs = state.allocs_by_job(job.namespace, job.id)
+    if job.type == SYSTEM and any(alloc.is_server_terminal and not alloc.is_client_terminal for alloc in allocs):
+        return False  # the end of a stopped allocation brings its replacement
     return all(evaluation.is_terminal for evaluation in state.evals_by_job(job.namespace, job.id))
