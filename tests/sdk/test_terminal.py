@@ -7,7 +7,6 @@ from threading import Thread
 
 import pytest
 
-from orch.model.errors import OrchError
 from tests.support.projects import cli, write
 from tests.support.user_terminal import PROMPT, UserTerminal
 from tests.support.wait import TIMEOUT, wait_until
@@ -73,6 +72,24 @@ def test_a_program_reads_a_password_a_debugger_and_the_end_of_input(two_nodes, t
     assert (terminal.shown.count(b"Traceback"), terminal.shown.count(b"\r\r")) == (1, 0)
 
 
+def test_a_run_that_fails_on_a_terminal_is_held_and_entered_from_that_terminal(two_nodes, terminal):
+    job = terminal.start(f"{RUN} -keep-on-failure 10m twice.py")
+    terminal.until("attempt")
+    terminal.press("again\r")
+    terminal.until("held")
+    assert terminal.exit_code() == 3
+    terminal.press(f"orch run -in {job} twice.py\r")
+    terminal.until("attempt")
+    terminal.press("done\r")
+    assert terminal.exit_code() == 0
+    terminal.press(f"orch shell {job}\r")
+    terminal.until(r"[$#] $")
+    terminal.press("exit 7\r")
+    assert terminal.exit_code() == 7
+    assert log(two_nodes, job) == "attempt\nagain\n"
+    two_nodes.cluster.job(job).stop()
+
+
 def test_ctrl_c_stops_a_run_in_its_debugger(two_nodes, terminal):
     job = terminal.start(f"{RUN} -kill-timeout 1h python -c 'breakpoint(); print(6 * 7)'")
     terminal.until(r"\(Pdb\) ")
@@ -116,7 +133,7 @@ def test_a_redirected_or_background_run_has_no_terminal(terminal, line):
     assert (terminal.until(r"is=(\d)")[1], terminal.exit_code()) == ("1", 0)
 
 
-def test_a_run_outlasts_its_terminal_until_it_reads(two_nodes, terminal, tmp_path):
+def test_a_run_outlasts_its_terminal_and_then_has_no_input(two_nodes, terminal, tmp_path):
     script = 'echo waits; until [ -e "$NOMAD_TASK_DIR/go" ]; do sleep 0.1; done; echo goes on; wc -l'
     job = two_nodes.cluster.job(terminal.start(f"{RUN} sh -c '{script}'"))
     terminal.until("waits\r")
@@ -126,9 +143,8 @@ def test_a_run_outlasts_its_terminal_until_it_reads(two_nodes, terminal, tmp_pat
         0,
         137,
     )
-    with pytest.raises(OrchError, match="no longer attached to a terminal"):
-        job.wait("complete", TIMEOUT)
-    assert log(two_nodes, job.id) == "waits\ngoes on\n"
+    job.wait("complete", TIMEOUT)
+    assert log(two_nodes, job.id) == "waits\ngoes on\n0\n"
 
 
 @contextmanager

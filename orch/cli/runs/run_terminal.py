@@ -213,10 +213,7 @@ class RunTerminal:
         if not is_denied and (self._has_connected or time.monotonic() - since < REFUSED_SECONDS):
             return False
         if not self._is_shell:
-            self._call.warn(
-                f"Warning: the run cannot read this terminal, and fails if its program reads: {said(error)}. "
-                "Add </dev/null if the program needs no input"
-            )
+            self._call.warn(f"Warning: the run cannot read this terminal, so it gets no input: {said(error)}")
             return True
         self._call.warn(f"Error: cannot connect to the shell: {said(error)}")
         if self._rejoins:

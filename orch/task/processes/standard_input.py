@@ -36,7 +36,6 @@ RECEIPT = "stdin-read-"
 """With a number, the blob by which a task says that the program has reached that segment."""
 CANNOT_READ = "cannot read the run's standard input: "
 NOT_SENT = "the input was not sent to the run; submit the run with -stdin, or with </dev/null"
-NOT_FIRST = "only rank 0 gets the terminal; pipe the input in, or submit the run with </dev/null"
 RECEIPT_EVERY = 4
 MIN_POLL_SECONDS = 0.02
 MAX_POLL_SECONDS = 2.0
@@ -71,10 +70,9 @@ def open_input(*, is_first: bool = True) -> int | None:
     if os.path.isfile(f"{local}/{FILE}"):
         return os.open(f"{local}/{FILE}", os.O_RDONLY)
     is_streamed = os.path.exists(f"{local}/{STREAMED}")
-    lacks_terminal = TERMINAL in os.environ and not (is_first and os.isatty(0))
-    is_dropped = lacks_terminal or os.path.exists(f"{local}/{DROPPED}") or (is_streamed and RETRY_OF in os.environ)
+    is_dropped = os.path.exists(f"{local}/{DROPPED}") or (is_streamed and RETRY_OF in os.environ)
     if not is_dropped and not is_streamed:
-        return None
+        return os.open(os.devnull, os.O_RDONLY) if TERMINAL in os.environ and not is_first else None
     from socket import socketpair
 
     with suppress(FileNotFoundError):  # of an earlier attempt
@@ -91,7 +89,7 @@ def open_input(*, is_first: bool = True) -> int | None:
         with to_parent:  # `to_feeder` stays open here, so an exec of the parent does not look like an exit
             is_wanted = (_offer_placeholder if is_dropped else _offer_first_byte)(reader, writer, to_parent)
             if is_wanted and is_dropped:
-                _fail(local, NOT_FIRST if lacks_terminal else NOT_SENT)
+                _fail(local, NOT_SENT)
         if is_wanted and is_dropped:
             _end(parent)
         elif is_wanted:

@@ -16,8 +16,7 @@ from collections import deque
 from contextlib import suppress
 from typing import NamedTuple
 
-from ..processes.standard_input import CANNOT_READ, unread_bytes
-from ..processes.stopping import kill_tree, stop_signals
+from ..processes.stopping import stop_signals
 from ..readiness import is_ready
 from .client import READ_BYTES, Client  # type: ignore[attr-defined, unused-ignore]
 from .frames import PAIR, Kind, frame
@@ -32,14 +31,10 @@ QUEUE_BYTES = 1 << 20
 RECONNECT_SECONDS = 60.0
 """How long a read waits for a client whose connection has broken."""
 FAREWELL_SECONDS = 2.0
-KILL_SECONDS = 30.0
-"""How long a program that has read in vain may take to stop."""
 POLL_SECONDS = 0.2
 DRAIN_READS = 8
 """A process that the program has left behind may never stop writing."""
-NO_TERMINAL = "the run is no longer attached to a terminal"
 _NOT_FORWARDED = ("SIGKILL", "SIGSTOP", "SIGPIPE", "SIGXFSZ", "SIGSEGV", "SIGBUS", "SIGFPE", "SIGILL")
-_LOCAL_FLAGS = 3
 _CHARACTERS = 6
 
 
@@ -143,8 +138,7 @@ class Relay:
         """What the terminal has yet to take."""
         self._is_ready = False
         self._abandoned_at = time.monotonic() + RECONNECT_SECONDS
-        self._has_placeholder = False
-        self._failed_at = math.inf
+        self._has_ended_input = False
         self._has_stop_signal = False
         self._ends_input_at_stop = is_shell  # no signal ends an interactive shell
         self._last_poll = 0.0
@@ -166,10 +160,9 @@ class Relay:
         for _ in range(DRAIN_READS):
             if not self._copy_output():
                 break
-        self._check_placeholder()
         self._streams.close()
         self._say_farewell()
-        return self._code or int(self._failed_at < math.inf)
+        return self._code
 
     def _step(self) -> None:
         client = self._client
@@ -230,10 +223,10 @@ class Relay:
             client.close()
             return
         self._drop_client(RECONNECT_SECONDS)
-        self._check_placeholder()
-        if self._has_placeholder:
+        if self._has_ended_input:
+            self._keys.clear()
             termios.tcflush(self._ends.terminal, termios.TCIFLUSH)
-            self._has_placeholder = False
+            self._has_ended_input = False
         self._client = client
         self._abandoned_at = math.inf
         client.unsent += self._streams.offsets()
@@ -289,36 +282,17 @@ class Relay:
     # --- input that nobody will type ---------------------------------------------------------------------------------
 
     def _watch_input(self) -> None:
-        now = time.monotonic()
-        if now - self._failed_at > KILL_SECONDS and self._code is None:
-            kill_tree(self._child)
-        elif self._has_stop_signal and self._ends_input_at_stop:
-            if not self._keys and not is_ready(self._ends.terminal, 0):
-                self._keys += termios.tcgetattr(self._ends.terminal)[_CHARACTERS][termios.VEOF]
-        elif self._has_placeholder:
-            self._check_placeholder()
-        elif now >= self._abandoned_at and self._failed_at == math.inf and not (self._is_shell or self._keys):
-            self._offer_placeholder()
+        """Keep one end of input in the terminal, so that each read returns as from /dev/null.
 
-    def _offer_placeholder(self) -> None:
-        """Only a byte that disappears shows a read. This byte ends no line and no input, so the program waits on."""
-        terminal = self._ends.terminal
-        mode = termios.tcgetattr(terminal)
-        silent = [*mode[:_LOCAL_FLAGS], mode[_LOCAL_FLAGS] & ~termios.ECHO, *mode[_LOCAL_FLAGS + 1 :]]
-        delivery = mode[_CHARACTERS][termios.VEOF] if mode[_LOCAL_FLAGS] & termios.ICANON else b""
-        termios.tcsetattr(terminal, termios.TCSANOW, silent)
-        with suppress(BlockingIOError):
-            os.write(self._ends.master, b" " + delivery)
-            self._has_placeholder = True
-        is_ready(terminal, POLL_SECONDS)  # the kernel takes input in the background
-        if termios.tcgetattr(terminal) == silent:
-            termios.tcsetattr(terminal, termios.TCSANOW, mode)
-
-    def _check_placeholder(self) -> None:
-        if not self._has_placeholder or unread_bytes(self._ends.terminal):
+        A read must not fail the run: programs such as ffmpeg and mpirun read the terminal although they need no input.
+        """
+        is_abandoned = time.monotonic() >= self._abandoned_at and not self._is_shell
+        if not (is_abandoned or (self._has_stop_signal and self._ends_input_at_stop)):
             return
-        self._has_placeholder = False
-        self._failed_at = time.monotonic()
-        self._streams.write(Kind.STDERR, f"{CANNOT_READ}{NO_TERMINAL}\r\n".encode())
-        if self._code is None:
-            os.kill(self._child, signal.SIGTERM)
+        if self._keys or is_ready(self._ends.terminal, 0):
+            return
+        characters = termios.tcgetattr(self._ends.terminal)[_CHARACTERS]
+        if not self._has_ended_input:
+            self._keys += characters[termios.VKILL]  # the end of input would submit a half-typed line
+        self._keys += characters[termios.VEOF]
+        self._has_ended_input = True

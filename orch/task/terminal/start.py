@@ -26,7 +26,7 @@ _opened: list[Ends] = []
 
 
 def start_relay() -> None:
-    """Continue in a child whose parent is the relay. Without a terminal, a read ends the run as for dropped input."""
+    """Continue in a child whose parent is the relay. If no terminal can be opened, the run has no input."""
     wanted = Terminal.parse(os.environ[TERMINAL])
     try:
         listener = _listen()

@@ -107,15 +107,24 @@ def test_the_logs_stay_apart_and_have_no_password(task):
 
 
 @pytest.mark.parametrize(
-    "read", ["sys.stdin.read()", "input()", "getpass.getpass('')", "__import__('readline'); input()"]
+    "read", ["sys.stdin.read()[0]", "input()", "getpass.getpass('')", "__import__('readline'); input()"]
 )
-def test_a_read_after_the_terminal_was_closed_fails_the_run(task, read):
-    task.start(f"import getpass, sys\n{read}\nprint('wrong')")
+def test_a_read_after_the_terminal_was_closed_gets_no_input_and_no_half_line(task, read):
+    task.start(f"import getpass, sys\nprint('start')\ntry: {read}\nexcept (EOFError, IndexError): sys.exit(3)")
+    client = task.attach()
+    client.until(b"start")
+    client.send(Kind.KEYS, b"half")
+    client.send(Kind.HANG_UP)
+    assert task.result()[0] == 3
+
+
+@pytest.mark.parametrize("mode", ["", "tty.setcbreak(0, termios.TCSANOW)"])
+def test_a_program_that_polls_for_keys_outlasts_its_terminal(task, mode):
+    task.start(f"import os, termios, tty\n{mode}\nfor _ in range(4): os.read(0, 1)\nprint('done')")
     client = task.attach()
     client.until(Kind.READY)
     client.send(Kind.HANG_UP)
-    code, out, err = task.result()
-    assert (code, "wrong" in out) == (-signal.SIGTERM, False) and "no longer attached to a terminal" in err
+    assert task.result() == (0, "done\n", "")
 
 
 def test_a_program_that_does_not_read_outlasts_its_terminal_and_can_get_another(task):
@@ -123,7 +132,7 @@ def test_a_program_that_does_not_read_outlasts_its_terminal_and_can_get_another(
     client = task.attach()
     client.until(Kind.READY)
     client.send(Kind.HANG_UP)
-    terminal = wait_until(lambda: terminal_with_input(task.process.pid), "the placeholder")
+    terminal = wait_until(lambda: terminal_with_input(task.process.pid), "the end of input")
     client = task.attach("second")
     client.until(Kind.READY)
     os.close(terminal)
@@ -188,8 +197,10 @@ def test_a_command_in_a_shell_saves_before_the_task_ends(task):
 
 
 @pytest.mark.parametrize("node", [0, 1])
-def test_a_further_rank_fails_when_it_reads(task, node):
+def test_a_further_rank_has_no_input(task, node):
     gang = {"MASTER_ADDR": "127.0.0.1", "MASTER_PORT": "1", "WORLD_SIZE": "2", "ORCH_GANG_GPUS": "2", "RANK": str(node)}
-    task.start("import sys\nsys.stdin.read()\nprint('wrong')", NODE_RANK=str(node), **gang)
-    code, out, err = task.result()
-    assert code and not out and "only rank 0 gets the terminal" in err
+    task.start(
+        "import os, sys\nif os.environ['RANK'] != '0': print(repr(sys.stdin.read()))", NODE_RANK=str(node), **gang
+    )
+    code, out, _ = task.result()
+    assert (code, sorted(out.splitlines())) == (0, ["[rank 2] ''", "[rank 3] ''"] if node else ["[rank 1] ''"])
