@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 
 from orch.cli import exec_session
-from orch.model.errors import Unavailable
+from orch.common.rpc.transport import NoActor
+from orch.model.errors import Timeout, Unavailable
 from orch.model.runs.listing import ListedJob
 from orch.sdk.jobs import run_tasks
 from tests.support.projects import write
@@ -87,6 +88,22 @@ def test_a_disconnected_node_is_named():
     job = ListedJob(id="train", namespace="team", state="degraded", index=1)
     with pytest.raises(Unavailable, match="node n2 of run train is disconnected"):
         run_tasks._is_running(job, {"ClientStatus": "unknown", "NodeName": "n2"})
+
+
+@pytest.mark.parametrize("error", [NoActor, Timeout])
+def test_a_node_that_is_away_is_named_before_the_servers_notice(world, member, monkeypatch, error):
+    async def deliver(sender, target, *rest, deliver=world.parts.peers.deliver):
+        if target == "node-n1":
+            raise error(f"the transport cannot reach {target}")
+        return await deliver(sender, target, *rest)
+
+    job = start(member).wait("running")
+    node = job.allocations()[0]["NodeName"]
+    with monkeypatch.context() as patch:
+        patch.setattr(world.parts.peers, "deliver", deliver)
+        for command, code in (("exec", 1), ("run -in", 125)):
+            assert f"node {node} does not respond: see `orch node status`" in member(f"{command} train true", code).err
+    member("run -in train true")
 
 
 def test_a_name_means_the_users_own_run_that_has_not_ended(member):

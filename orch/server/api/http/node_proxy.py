@@ -12,9 +12,10 @@ from aiohttp import web
 
 from orch.common.protocols import to_node
 from orch.common.rpc.streams import CALL_SECONDS
+from orch.common.rpc.transport import NoActor
 from orch.common.rpc.tunnels import TUNNEL_NODE
 from orch.core.state.rows.prefixes import ID_LENGTH
-from orch.model.errors import BadRequest, NotFound, UserError
+from orch.model.errors import BadRequest, NotFound, Timeout, UserError
 from orch.model.method import Method
 from orch.model.nodes.node import AGENT_ATTRIBUTE, DOWN, Node
 from orch.server.api.connections.connection_limits import Passing
@@ -28,8 +29,14 @@ HOSTNAME: Final = "unique.hostname"
 
 
 async def ask_host[Q, R](server: Server, node_id: str, method: Method[Q, R], request: Q) -> R:
-    """Call a node's agent. Raises: the agent's error, NotFound when the agent is gone."""
-    return await server.rpc.call_node(node_id, method, request, timeout=CALL_SECONDS)
+    """Call a node's agent. Raises: the agent's error, Timeout, NotFound when the agent is gone."""
+    try:
+        return await server.rpc.call_node(node_id, method, request, timeout=CALL_SECONDS)
+    except (NoActor, Timeout) as error:
+        node = server.state().node(node_id)
+        if node is None or node.attributes[AGENT_ATTRIBUTE] not in str(error):  # the agent's own call has failed
+            raise
+        raise type(error)(f"node {node.name} does not respond: see `orch node status`, and try again") from error
 
 
 def node_of_alloc(server: Server, alloc_id: str) -> str:
