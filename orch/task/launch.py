@@ -99,9 +99,12 @@ def _run(plan: Plan, python: str, command: list[str], local: str) -> int:
         code: int = ItemWorker(plan, command, Path(local)).run()
         return code
     if plan.get("ray"):
+        from .holding import HOLD_VARIABLE, wait_with_ray
         from .processes.private_ray import run_with_ray
 
-        return run_with_ray(python, command)
+        if HOLD_VARIABLE not in os.environ:
+            return run_with_ray(python, command)
+        wait_with_ray(python, command)
     if plan.get("nodes") and "slurm" not in plan:
         from .processes.member import run_member
 

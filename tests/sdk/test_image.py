@@ -25,6 +25,7 @@ from orch.model.options.drivers import BRIDGE_SUBNET
 from orch.task.environment import HOST_PIP_CONFIG
 from tests.sdk.mapped_users import check_a_mapped_run, start_lab
 from tests.support.docker import IMAGE, docker_daemon
+from tests.support.openssh import with_own_ssh_config
 from tests.support.projects import cli, package, release, write
 from tests.support.serving import PROGRAM, facts, ingresses
 from tests.support.stopped_runs import LINES, check_a_stop
@@ -55,6 +56,9 @@ def _make_image(address, archive):
             tar.addfile(alias)
         link = tarfile.TarInfo("usr/local/sbin/python3")
         link.type, link.linkname = tarfile.SYMTYPE, str(python)
+        tar.addfile(link)
+        link = tarfile.TarInfo("bin/sh")
+        link.type, link.linkname = tarfile.SYMTYPE, "bash"
         tar.addfile(link)
     with contextlib.closing(APIClient(address, version="auto", timeout=300)) as client:
         client.import_image_from_file(str(archive), *PYTHON_IMAGE.split(":"))
@@ -112,6 +116,36 @@ def test_a_failed_run_in_an_image_is_held(running, tmp_path):
     assert (done.returncode, entered.returncode) == (3, 0), done.stderr + entered.stderr
     assert [path.read_text() for path in job.download(tmp_path / "out")] == ["True"]
     assert job.state()["ExitCode"] == 3
+
+
+def test_a_run_whose_ray_cannot_start_is_held_without(running, tmp_path):
+    flags = [f"-image={PYTHON_IMAGE}", "-ray", "-memory=300MiB", "-keep-on-failure=10m", "-name=rayless"]
+    done = cli(running, tmp_path, "run", *flags, "python", "-V", stdin="")
+    entered = cli(running, tmp_path, "exec", "rayless", "python", "-c", "print(1)", stdin="")
+    cli(running, tmp_path, "cancel", "rayless")
+    assert "-ray needs Ray" in done.stderr and entered.stdout == "1\n", done.stderr + entered.stderr
+
+
+def test_commands_and_ssh_enter_a_run_in_an_image(running, tmp_path):
+    project = tmp_path / "project"
+    write(project, {"wait.py": "import signal; signal.pause()", "t.py": "print(1)"})
+    variables = with_own_ssh_config({"HOME": str(tmp_path), "PATH": os.environ["PATH"]})
+    job_id = cli(running, project, "run", "-detach", f"-image={PYTHON_IMAGE}", "wait.py", stdin="").stdout.strip()
+    try:
+        done = cli(running, project, "exec", job_id, "python", "t.py", stdin="")
+        assert done.stdout == "1\n", done.stderr
+        write(project, {"t.py": "import os; print(os.getcwd(), os.path.exists('/.dockerenv')); exit(3)"})
+        done = cli(running, project, "run", "-in", job_id, "t.py", stdin="")
+        assert (done.returncode, done.stdout, done.stderr) == (3, "/local/code True\n", "Sent t.py\n")
+        done = cli(running, project, "ssh", job_id, "python t.py", env=variables, stdin="")
+        assert (done.returncode, done.stdout) == (3, "/local/code True\n"), done.stderr
+        with (tmp_path / ".ssh/config").open("a") as config:
+            config.write(cli(running, project, "ssh", "-config", env=variables).stdout)
+        variables["NOMAD_TOKEN"] = running.cluster.client.token
+        subprocess.run(["scp", f"{job_id}.orch:t.py", tmp_path], env=variables, check=True, timeout=TIMEOUT)
+        assert (tmp_path / "t.py").read_text() == (project / "t.py").read_text()
+    finally:
+        running.cluster.job(job_id).stop()
 
 
 def test_a_run_outside_a_team_admits_no_connection(running, tmp_path):

@@ -102,7 +102,9 @@ def _lead(ray: _Ray, command: Sequence[str], rendezvous: tuple[str, int], size: 
     address = f"[{ray.host}]:{port}" if ":" in ray.host else f"{ray.host}:{port}"
     token, name = secrets.token_hex(32), f"private-ray-{os.environ['NOMAD_ALLOC_ID']}"
     has_tls = size > 1 and "RAY_USE_TLS" not in os.environ and _use_tls(token, ray.host)
-    put(name, json.dumps({"address": address, "token": token, "versions": ray.versions, "has_tls": has_tls}).encode())
+    if size > 1:  # a blob is written once, and a hold starts another Ray in the same allocation
+        described = {"address": address, "token": token, "versions": ray.versions, "has_tls": has_tls}
+        put(name, json.dumps(described).encode())
     head = ["--head", f"--port={port}", "--include-dashboard=false", "--disable-usage-stats"]
     head.append(f"--ray-client-server-port={client_port}")  # the default port may be in use by the host's Ray
     with (
@@ -196,7 +198,11 @@ class _Ray:
             time.sleep(POLL_SECONDS)
 
     def admit_commands(self, address: str) -> None:
-        """Let the commands that enter this task use the Ray at this address."""
+        """Let the commands that enter this task use the Ray at this address.
+
+        The record then has the Ray's token. That token opens only this Ray and ends with it, so it needs no more
+        protection than the key of the Ray's certificate, which is in the same private directory.
+        """
         entering.publish(self._python, {"RAY_ADDRESS": address})
 
     def check(self) -> str:

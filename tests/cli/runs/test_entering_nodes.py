@@ -1,4 +1,4 @@
-"""Entering runs that have several nodes or packages."""
+"""Entering runs that have several nodes, packages or a Ray."""
 
 import shlex
 import sys
@@ -87,3 +87,13 @@ def test_a_command_waits_for_the_installation_and_has_the_packages(world, line, 
 
     monkeypatch.setattr(Output, "write_raw", end_the_build)
     assert line(f"exec {job_id} sh -c 'kit; python -c \"import kit\"'").out == "1.0\n" and has_waited.is_set()
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("program", ["sleep 300", "false"])
+def test_a_command_reaches_the_runs_ray_also_in_a_hold(line, run, program):
+    write(Path.cwd(), {"t.py": "import ray; ray.init('auto'); print(ray.cluster_resources()['CPU'])"})
+    job_id = line(f"run -detach -ray -cpus 1 -memory 2000MiB -keep-on-failure 10m {program}").out.strip()
+    if program == "false":
+        assert run("wait", job_id).code == 1
+    assert line(f"run -in {job_id} t.py").out == "1.0\n"
