@@ -10,6 +10,7 @@ import os
 import signal
 import sys
 import time
+from contextlib import suppress
 
 from . import entering, exception_report
 from .launch import PREPARING
@@ -53,6 +54,7 @@ def run(words: Sequence[str], local: str) -> int:
         variables.pop(name, None)
     os.environ.clear()
     os.environ.update(variables)
+    _keep_path_at_login(local)
     if words[0] == START_COMMAND:
         return _start(json.loads(words[1]), record, local)
     try:
@@ -73,6 +75,15 @@ def _awaited_record(local: str) -> entering.Record:
             next_line += PROGRESS_SECONDS
         time.sleep(POLL_SECONDS)
     return record
+
+
+def _keep_path_at_login(local: str) -> None:
+    """tmux and editors start login shells, whose `/etc/profile` replaces the PATH that has the run's Python."""
+    if os.environ.get("HOME") != f"{local}/home":  # a home that outlasts the run is not orch's to change
+        return
+    quoted = os.environ.get("PATH", os.defpath).replace("'", "'\\''")
+    with suppress(OSError), open(f"{local}/home/.profile", "xb") as file:  # a profile that exists stays
+        file.write(os.fsencode(f"export PATH='{quoted}'\n"))
 
 
 def _start(start: Start, record: entering.Record, local: str) -> int:

@@ -64,10 +64,11 @@ class _Channel:
     async def _serve(self) -> None:
         raise NotImplementedError
 
-    async def _forward_input(self, process: Process) -> None:
+    async def _forward_input(self, process: Process, *, has_terminal: bool = False) -> None:
         while data := await self._input.read(CHUNK):
             await process.write(data)
-        await process.close_input()
+        if not has_terminal:  # as with sshd: a terminal would echo the end of input into the output
+            await process.close_input()
 
     async def _write(self, data: bytes) -> None:
         self._channel.write(data)
@@ -119,7 +120,8 @@ class Session(_Channel, asyncssh.SSHServerSession[bytes]):
     async def _run(self) -> None:
         async with aclosing(await self._start()) as process:
             process.on_errors = self._channel.write_stderr
-            helpers = [self._spawn(self._forward_size(process)), self._spawn(self._forward_input(process))]
+            typing = self._forward_input(process, has_terminal=self._channel.get_terminal_type() is not None)
+            helpers = [self._spawn(self._forward_size(process)), self._spawn(typing)]
             try:
                 while (data := await process.read()) is not None:
                     await self._write(data)

@@ -106,6 +106,15 @@ def test_a_command_has_the_runs_environment_its_streams_and_its_exit_code(shell)
     assert shell.run(f"echo 'cat code.txt' | orch ssh -token {token} Train bash") == "uploaded\n"
 
 
+def test_a_login_shell_keeps_the_runs_python(shell):
+    own, at_login = shell.run("""ssh Train.orch 'command -v python; bash -lc "command -v python"'""").split()
+    assert own == at_login
+
+
+def test_a_forced_terminal_does_not_echo_the_end_of_input(shell):
+    assert shell.run("ssh -tt Train.orch echo out") == "out\n"
+
+
 def test_a_shell_has_the_terminals_type_and_size(shell):
     screen, terminal = os.openpty()
     termios.tcsetwinsize(terminal, (31, 97))
