@@ -12,6 +12,7 @@ import msgspec
 from orch.model import responses
 from orch.model.errors import BadRequest, Forbidden, NotFound, Unavailable
 from orch.model.jobs.state import State
+from orch.model.run_data.names import LAUNCH_SUFFIX
 from orch.model.runs.listing import JobListing, ListedJob, is_pattern
 from orch.model.runs.run_json import run_of
 from orch.sdk.client import api
@@ -53,7 +54,7 @@ def find_run(client: Client, word: str) -> ListedJob:
     """Of several runs, those that have not ended come first, then the user's, then the newest. Raises: OrchError."""
     namespace = client.namespace or "default"
     try:
-        named = _listed(client, word) or _with_prefix(client, word)
+        named = _without_schedules(client, _listed(client, word) or _with_prefix(client, word))
     except Forbidden:
         raise Forbidden(f'this token may not read the runs of namespace "{namespace}"') from None
     if not named:
@@ -75,6 +76,22 @@ def _listed(client: Client, word: str, *, mine: bool = False) -> Sequence[Listed
         return ()
     reply = client.get("/v1/runs/list", match=word, mine=mine or None, finished=FINISHED_CANDIDATES)
     return msgspec.convert(reply.data or {}, JobListing).jobs
+
+
+def _without_schedules(client: Client, named: Sequence[ListedJob]) -> Sequence[ListedJob]:
+    """A schedule has no task, so it stands for its launches, and for the runs whose name its ID hides in a list.
+
+    Raises: BadRequest if there is no such run.
+    """
+    schedules = [job for job in named if job.schedule]
+    runs = [job for job in named if not job.schedule]
+    for schedule in schedules:
+        runs += _listed(client, f"{schedule.id}{LAUNCH_SUFFIX}*")
+        runs += (job for job in _listed(client, f"{schedule.id}-*") if job.name == schedule.id)
+    if schedules and not runs:
+        forcing = shell_command("orch job periodic force", schedules[0].id)
+        raise BadRequest(f"schedule {schedules[0].id} has launched no run yet: `{forcing}` launches one now")
+    return runs
 
 
 def _with_prefix(client: Client, word: str) -> Sequence[ListedJob]:

@@ -113,6 +113,25 @@ def test_a_name_means_the_users_own_run_that_has_not_ended(member):
     assert run_tasks.find_task(member.client, "train").job_id == own.id
 
 
+def test_a_schedules_name_means_its_launch_or_a_run_of_that_name(member):
+    member("run -cron @yearly -name train -memory 200MiB sleep 300")
+    assert "`orch job periodic force train` launches one now" in member("exec train true", code=1).err
+    job = start(member)
+    assert member("exec train printenv NOMAD_JOB_ID").out == f"{job.id}\n"
+    member("job periodic force train")
+    assert member("run -in train printenv NOMAD_JOB_ID").out.startswith("train/periodic-")
+    assert "`orch outputs 'train/*'`" in member("outputs train", code=1).err
+
+
+def test_a_member_does_not_replace_a_colleagues_schedule_by_accident(member):
+    line, other = "run -cron @yearly -name nightly true", member.colleague("other")
+    member(line)
+    assert f"belongs to {member.namespace}/member" in other(line, code=125).err
+    member.colleague("member")(line)  # the same member with a new token
+    other("cancel -yes nightly")
+    other(line)
+
+
 def test_changes_are_sent_and_only_what_the_run_wrote_is_its_output(member):
     write(Path.cwd(), {"t.py": "print(1)", "old": "", "notes": "a", "lib.py": "", "conf": "1"})
     job = start(member)

@@ -78,7 +78,10 @@ def _wanted(call: Call) -> Wanted:
 
 
 def _why_nothing(call: Call, job_id: str, kind: FileKind) -> str:
-    if _is_queued(call, job_id):
+    state = _state_before_start(call, job_id)
+    if state == State.PERIODIC:
+        return f", because it only launches runs. `{call.command_for('outputs', f'{job_id}/*')}` takes the newest"
+    if state in (State.QUEUED, State.CANNOT_FIT, State.STARTING):
         return f", because the job has not started. `{call.command_for('ls', job_id)}` says why the job waits"
     if kind == "outputs":
         return (
@@ -88,13 +91,13 @@ def _why_nothing(call: Call, job_id: str, kind: FileKind) -> str:
     return "" if kind == "checkpoint" else ". A run stores these files when it ends"
 
 
-def _is_queued(call: Call, job_id: str) -> bool:
-    """Whether the job waits for its first start."""
+def _state_before_start(call: Call, job_id: str) -> str:
+    """Empty for a job that has started."""
     namespace = call.client.namespace or None
     with suppress(OrchError):  # only the advice depends on the responses
         state = api.get_state_job(job_id, namespace=namespace).send(call.client)
-        return not state["HasStarted"] and state["State"] in (State.QUEUED, State.CANNOT_FIT, State.STARTING)
-    return False
+        return "" if state["HasStarted"] else state["State"]
+    return ""
 
 
 def local_top(call: Call, job_id: str) -> Path:

@@ -7,8 +7,11 @@ from collections.abc import Mapping
 from secrets import token_hex
 from typing import Any, Final, final
 
+import msgspec
+
 from orch.model.errors import Conflict, NotFound
 from orch.model.lang.cron import BadCron, parse_cron, time_zone
+from orch.model.runs.listing import JobListing
 from orch.model.spec.python.run_settings import RunSettings
 from orch.sdk.client import api
 from orch.sdk.client.sync_client import Client
@@ -55,6 +58,15 @@ class ScheduleOptions(RunOptions):
         if not (job["Periodic"] and (job.get("Orch") or {}).get("Run")):
             purging = shell_command("orch job stop -purge", self._name)
             raise Conflict(f"job {self._name!r} is no scheduled run: choose another name, or run `{purging}`")
+        if job.get("Owner") and not job["Stop"] and not self._is_own(client, namespace):
+            raise Conflict(
+                f"the schedule {self._name!r} belongs to {job['Owner']}: choose another name, or end that schedule "
+                f"with `{shell_command('orch cancel', self._name)}`"
+            )
+
+    def _is_own(self, client: Client, namespace: str) -> bool:
+        reply = client.get("/v1/runs/list", match=self._name, mine=True, namespace=namespace)
+        return any(job.id == self._name for job in msgspec.convert(reply.data or {}, JobListing).jobs)
 
 
 def next_launch(cron: object, zone: object) -> int:

@@ -11,7 +11,7 @@ from msgspec.structs import asdict
 
 from orch.core.operations.jobs import owner_of
 from orch.core.operations.webhooks import DeleteWebhook, UpsertWebhook
-from orch.model.errors import BadRequest, Forbidden
+from orch.model.errors import BadRequest
 from orch.model.jobs.webhook import member_webhook
 from orch.model.options.server import MEMBER_WEBHOOK_URLS
 from orch.model.responses.write_responses import WebhookResponse, WriteResponse
@@ -28,7 +28,7 @@ async def apply_own_webhook(server: Server, query: Query) -> WebhookResponse:
     name, wanted = _own_name(server, query), query.read(WebhookRequest)
     prefixes = [prefix.removesuffix("/") + "/" for prefix in MEMBER_WEBHOOK_URLS.of(server.settings)]
     if wanted.url and (not wanted.url.startswith(tuple(prefixes)) or ".." in unquote(wanted.url)):
-        raise Forbidden(
+        raise BadRequest(
             f"a member's webhook needs a URL below one of these: {', '.join(prefixes) or 'none'}. An operator adds "
             f"others with the server option {MEMBER_WEBHOOK_URLS.name}"
         )
