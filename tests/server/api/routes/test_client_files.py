@@ -43,6 +43,7 @@ async def test_a_failed_read_is_an_error(tmp_path: Path, capfd: pytest.CaptureFi
         headers = {"X-Nomad-Token": api.root, "Accept-Encoding": "identity"}
         async with api.session.get(url, headers=headers) as response:
             assert response.status == 200
-            api.cluster.peers.remove("node-n1")  # the file is larger than all buffers, so most of it is still there
+            await api.cluster.nodes["n1"].close()  # the file is larger than all buffers, so most is still there
+            api.cluster.start_node("n1")  # which ends the task with the test
             with pytest.raises(aiohttp.ClientPayloadError):
                 await response.read()
