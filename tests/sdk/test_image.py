@@ -99,11 +99,11 @@ def test_function_runs_in_an_image_without_orch(remote, tmp_path):
     assert list(run.logs(follow=True)) == ["called 2", "called 0"]
 
 
-def test_image_without_python_or_pip_is_reported(remote):
+def test_an_image_without_python_and_a_missing_package_are_reported(remote):
     with pytest.raises(OrchError, match="python3"):
         remote(abs).options(image=IMAGE).submit(1).result(TIMEOUT)
-    with pytest.raises(OrchError, match=r"(?s)No module named pip.*could not install anything"):
-        remote(abs).options(pip=["anything"]).submit(1).result(TIMEOUT)
+    with pytest.raises(OrchError, match=r"(?s)could not install anything.*No matching distribution"):
+        remote(abs).options(pip=["anything"], env={"PIP_NO_INDEX": "1"}).submit(1).result(TIMEOUT)
 
 
 def test_a_failed_run_in_an_image_is_held(running, tmp_path):
