@@ -65,10 +65,28 @@ WAITS_IN_VAIN = """
             wait()
         except orch.OrchError as error:
             print(error)
-    for command in ("wait successor", "run -memory 700MiB true", "run -memory 700MiB -array 0-1 true"):
-        done = subprocess.run(["orch", *command.split()], capture_output=True, text=True)
+    for command in (
+        "wait successor",
+        "logs -f successor",
+        f"job logs -f {successor.id}",
+        "run -memory 700MiB true",
+        "run -memory 700MiB -array 0-1 true",
+        "job run -wait large.hcl",
+        "job run -logs large.hcl",
+    ):
+        done = subprocess.run(["orch", *command.split()], capture_output=True, text=True, timeout=60)
         assert done.returncode and "Traceback" not in done.stderr, done.stderr
         print(*(line for line in done.stderr.splitlines() if line.startswith("Error")))
+"""
+LARGE_JOB = """
+    job "large" {
+      type = "batch"
+      task "main" {
+        driver = "exec"
+        config { command = "true" }
+        resources { memory = 700 }
+      }
+    }
 """
 STARTS_ONE = (
     "import orch; print(orch.run_command('echo', 'child', cpu=100, memory=200).wait('complete', 60) and 'done')"
@@ -128,12 +146,12 @@ def test_each_wait_for_a_child_that_needs_what_the_parent_holds_fails(running, t
     operator.put("/v1/quota", {"Name": "one", "Limits": [{"Region": "global", "RegionLimit": {"MemoryMB": 1000}}]})
     operator.put("/v1/namespace/tight", {"Name": "tight", "Quota": "one"})
     tight = orch.Cluster(orch.Client(running.address, operator.token, "tight"))
-    write(tmp_path, {"main.py": WAITS_IN_VAIN})
+    write(tmp_path, {"main.py": WAITS_IN_VAIN, "large.hcl": LARGE_JOB})
     parent = orch.run_script(tmp_path / "main.py", cluster=tight, working_dir=tmp_path, **SMALL)
     finish(parent)
-    assert ["would never end" in line and 'quota "one"' in line for line in parent.logs()] == [True] * 7
+    assert ["would never end" in line and 'quota "one"' in line for line in parent.logs()] == [True] * 11
     children = sorted(children_of(tight, parent), key=lambda job: job["CreateIndex"])
-    assert [job["Stop"] for job in children] == [False, False, True, True, True]
+    assert [job["Stop"] for job in children] == [False, False, True, True, True, False]
     finish(tight.job(children[0]["ID"]))
 
 

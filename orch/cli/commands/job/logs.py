@@ -25,7 +25,7 @@ from orch.model.jobs.state import Goal, Reach, State
 from orch.sdk.client import api
 from orch.sdk.client.base import BUSY_SECONDS
 from orch.sdk.client.logs import ARCHIVE_UNREADABLE, IN_ARCHIVE, follow_all, line_blocks, log_chunks, previous_attempts
-from orch.sdk.jobs.job_text import goal_of
+from orch.sdk.jobs.job_text import check_deadlock, goal_of
 
 if TYPE_CHECKING:
     from orch.sdk.script.attached_output import AttachedOutput
@@ -129,6 +129,7 @@ def _await_end(call: Call, job_id: str) -> tuple[responses.JobState, int]:
     while True:
         try:
             state, meta = api.get_state_job(job_id).exchange(call.client, index=index, wait=POLL)
+            check_deadlock(state)
             if _has_ended(state):
                 return state, call.send(api.get_outcome_job(job_id))["ExitCode"]
             index = meta.index
@@ -260,7 +261,7 @@ class _Streams:
             while not self._over.is_set():
                 state, meta = request.exchange(self._call.client, index=index, wait=POLL)
                 index = meta.index
-                if _has_ended(state):
+                if _has_ended(state) or state.get("Deadlock"):
                     self._over.set()
 
     def _print(self, blocks: Iterator[tuple[Key, bytes]]) -> None:
@@ -289,8 +290,12 @@ class _Streams:
     def _discover(self, follows: bool) -> tuple[Iterator[Key], bool]:
         """The new streams, and whether more tasks may start."""
         with self._call.trying("Error: cannot list the job allocations"):
-            is_over = not follows or _has_ended(self._call.send(api.get_state_job(self._job_id)))
+            state = self._call.send(api.get_state_job(self._job_id)) if follows else None
             found = self._call.read(api.get_job_allocations(self._job_id))
+        if state is not None:
+            with self._call.trying("Error: cannot follow the logs"):
+                check_deadlock(state)
+        is_over = state is None or _has_ended(state)
         if is_over:
             self._over.set()
         by_id = {one["ID"]: one for one in (*self._ended_replicas, *found)}
