@@ -16,7 +16,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, final
 
-from hydra.core.singleton import Singleton
 from hydra.core.utils import JobReturn, JobStatus, configure_log, filter_overrides, run_job, setup_globals
 from hydra.types import HydraContext, TaskFunction
 from omegaconf import DictConfig, open_dict, read_write
@@ -28,7 +27,14 @@ from orch.sdk.function.functions import function
 from orch.sdk.jobs.handle import JobHandle
 from orch.sdk.jobs.job_text import Deadlock
 from orch.sdk.launch.project.defaults import with_defaults
-from orch.sdk.libraries.hydra_configs import move_paths, place_in, sweep_directory, variables_read
+from orch.sdk.libraries.hydra_configs import (
+    drop_plugin_classes,
+    hydra_restorer,
+    move_paths,
+    place_in,
+    sweep_directory,
+    variables_read,
+)
 
 log = logging.getLogger(__name__)
 
@@ -64,7 +70,7 @@ class Sweep:
         with _writing_inside(project, configs):
             for config in configs:
                 move_paths(config, project)
-            job = function(self._job_runner(places), **settings).map(configs, max_parallel=max_parallel)
+            job = function(self._job_runner(project, places), **settings).map(configs, max_parallel=max_parallel)
             log.info("Launching %d jobs as the run %s", len(configs), job.id)
             for number, job_overrides in enumerate(overrides, first_number):
                 log.info("\t#%d : %s", number, " ".join(filter_overrides(job_overrides)))
@@ -83,16 +89,17 @@ class Sweep:
         with open_dict(config):
             config.hydra.job.id = str(number)
             config.hydra.job.num = number
+        drop_plugin_classes(config)
         return config
 
-    def _job_runner(self, places: Mapping[str, str]) -> Callable[[DictConfig], JobReturn]:
+    def _job_runner(self, project: Path, places: Mapping[str, str]) -> Callable[[DictConfig], JobReturn]:
         """A closure travels by value, so the task needs Hydra but not orch."""
-        context, task, registries = self._context, self._task, Singleton.get_state()
+        task, restore_hydra = self._task, hydra_restorer(self._context, project)
 
         def run_hydra_job(config: DictConfig) -> JobReturn:
             here = str(Path.cwd())
             os.environ.update({name: here + place for name, place in places.items()})
-            Singleton.set_state(registries)
+            context = restore_hydra(here)
             setup_globals()
             with read_write(config.hydra.runtime):
                 config.hydra.runtime.cwd = here

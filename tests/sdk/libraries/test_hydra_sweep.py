@@ -1,12 +1,14 @@
 """`hydra/launcher=orch` leaves the files and the exit code that Hydra's own launcher leaves."""
 
 import os
+import signal
 import subprocess
 import sys
 
 import pytest
 
 from tests.sdk.programs import write
+from tests.support.wait import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -75,6 +77,47 @@ def main(config):
 
 
 main()
+""",
+}
+COMPOSING = """
+import hydra
+
+
+@hydra.main(config_path=".", config_name="config")
+def main(config):
+    with open(hydra.utils.to_absolute_path("config.yaml"), "a") as file:
+        file.write("depth: 1")
+    print("composed:", hydra.compose("config", ["depth=7"]).depth)
+
+
+main()
+"""
+SWEEPER = {
+    "rounds-1.dist-info/METADATA": "Name: rounds\nVersion: 1\n",
+    "rounds-1.dist-info/entry_points.txt": "[hydra.plugins]\nrounds = rounds:Rounds\n",
+    "rounds.py": """
+import dataclasses, enum
+
+from hydra._internal.core_plugins.basic_sweeper import BasicSweeper
+from hydra.core.config_store import ConfigStore
+
+
+class Direction(enum.Enum):
+    down = 1
+
+
+class Rounds(BasicSweeper):
+    def __init__(self, direction):
+        super().__init__(max_batch_size=2)
+
+
+@dataclasses.dataclass
+class Settings:
+    _target_: str = "rounds.Rounds"
+    direction: Direction = Direction.down
+
+
+ConfigStore.instance().store(group="hydra/sweeper", name="rounds", node=Settings, provider="rounds")
 """,
 }
 ON_THE_CLUSTER = ("hydra/launcher=orch", "hydra.launcher.cpus=0.1", "+hydra.launcher.memory=300MiB")
@@ -153,6 +196,36 @@ def test_a_job_has_the_imports_of_its_script_and_prints_to_its_streams(multirun,
     assert done.returncode == 0, done.stderr
     assert "registered: ['wide']\n" in done.stdout
     assert "a warning\n" in done.stderr
+
+
+def test_a_job_composes_further_configs_from_its_copy_of_the_project(multirun, project):
+    """The node of this test could read the caller's directory, so only the job's copy has the key."""
+    write(project, {"train.py": COMPOSING})
+    done = multirun(*ON_THE_CLUSTER, "hydra.job.chdir=true")
+    assert done.returncode == 0, done.stderr
+    assert "composed: 7\n" in done.stdout
+
+
+@pytest.mark.parametrize("sweeper", ["basic", "rounds"])
+def test_a_node_needs_no_plugin_of_the_caller_and_registers_its_own_once(multirun, project, tmp_path, sweeper):
+    write(tmp_path / "site-packages", SWEEPER)
+    done = multirun(
+        "rate=2,3,4", f"hydra/sweeper={sweeper}", *ON_THE_CLUSTER, PYTHONPATH=str(tmp_path / "site-packages")
+    )
+    assert done.returncode == 0, done.stderr
+    assert results(project / "multirun") == {"0": "6 20 5 nobody", "1": "4 30 5 nobody", "2": "3 40 5 nobody"}
+    assert "already registered" not in done.stderr
+
+
+def test_an_interrupt_stops_the_jobs(running, project, cache):
+    write(project, {"model.py": "import time\ndef loss(rate):\n    time.sleep(600)\n"})
+    environment = os.environ | {"ORCH_ADDR": running.address, "NOMAD_TOKEN": running.cluster.client.token}
+    command = ["env", "--default-signal=INT", sys.executable, "-u", "train.py", "-m", "rate=1,2", *ON_THE_CLUSTER]
+    with subprocess.Popen(command, cwd=project, env=environment, stdout=subprocess.PIPE, text=True) as process:
+        job = running.cluster.job(next(line for line in process.stdout if "as the run" in line).split()[-1])
+        job.wait("running")
+        process.send_signal(signal.SIGINT)
+    wait_until(lambda: job.state()["State"] == "stopped", "the job's stop")
 
 
 def test_a_key_that_is_no_setting_is_rejected(multirun):
