@@ -204,6 +204,40 @@ def test_an_interrupt_ends_the_wait_and_leaves_the_calls_running(executor, caplo
     assert not future.done() and f"orch cancel {job_id}" in caplog.text
 
 
+@pytest.mark.parametrize("cancelled_by", ["the future", "the shutdown", "the handle"])
+def test_a_job_without_a_worker_leaves_the_queue_when_its_calls_are_cancelled(executor, cancelled_by):
+    pool = executor(2, gpus=64)
+    future = pool.submit(abs, 1)
+    call = future.handle()
+    if cancelled_by == "the future":
+        assert future.cancel()
+    pool.shutdown(wait=False, cancel_futures=cancelled_by == "the shutdown")
+    if cancelled_by == "the handle":
+        call.stop()
+    wait_until(lambda: call.state()["State"] == "stopped", "the job's end", TIMEOUT)
+    pool.shutdown()
+    assert future.cancelled()
+
+
+def test_a_job_whose_worker_waits_for_a_replacement_ends_when_its_calls_are_cancelled(running, executor):
+    pool = executor(1)
+    assert pool.submit(abs, -1).result(TIMEOUT) == 1
+    slow, waiting = pool.submit(time.sleep, 600), pool.submit(abs, 1)
+    wait_until(slow.running)
+    job = running.cluster.job(waiting.handle().id)
+    (worker,) = live_workers(job)
+    eligibility = f"/v1/node/{worker['NodeID']}/eligibility"
+    job.client.put(eligibility, {"Eligibility": "ineligible"})
+    try:
+        job.client.put(f"/v1/client/allocation/{worker['ID']}/signal", {"Signal": "SIGKILL"})
+        wait_until(lambda: job.state()["IsWaiting"] and not live_workers(job), "a replacement that waits")
+        slow.handle().stop()
+        pool.shutdown(cancel_futures=True)
+        job.wait("complete", TIMEOUT)
+    finally:
+        job.client.put(eligibility, {"Eligibility": "eligible"})
+
+
 def test_a_shutdown_cancels_the_calls_that_wait(executor):
     pool = executor(1)
     futures = [pool.submit(time.sleep, 1) for _ in range(100)]

@@ -230,6 +230,8 @@ class CallLogs:
         if log.queue.succeeded == log.queue.total and item_publishing.lacks_candidates(self._store, job):
             await self._publish(log, job)
         await self._count_workers(log, job, exchange.worker)
+        if not exchange.worker:  # the caller has cancelled calls
+            await self._end_unneeded_pool(log)
         if log.kept is not None and exchange.wait > 0 and exchange.want and grant.should_wait and not grant.calls:
             await log.kept.wait(exchange.worker, min(exchange.wait, MAX_WAIT_SECONDS))
             repeated = replace(exchange, outcomes=(), output=None, wait=0.0)
@@ -257,7 +259,7 @@ class CallLogs:
             return
         if kept is not None and _is_pool_of_one(job):
             return
-        count = WorkerCount(self._replica, self._context, log.owner, queue, lambda: self._is_current(log))
+        count = self._worker_count(log)
         if log.counting is None or log.counting.done():
             log.counting = self._store.spawn(count.follow(worker, () if kept is None else kept.leaving))
         if worker is None or queue.open_calls or (kept is not None and not kept.calls.is_closed):
@@ -269,6 +271,13 @@ class CallLogs:
             await count.record_end(job, worker, lambda: _describe_failed(queue, job), exit_code)
         elif not item_publishing.lacks_candidates(self._store, job):
             await count.record_end(job, worker, lambda: self._check_outputs(log, job))
+
+    def _worker_count(self, log: _Log) -> WorkerCount:
+        return WorkerCount(self._replica, self._context, log.owner, log.queue, lambda: self._is_current(log))
+
+    async def _end_unneeded_pool(self, log: _Log) -> None:
+        if log.kept is not None and log.kept.calls.is_closed and not log.queue.open_calls:
+            await self._worker_count(log).leave_queue()
 
     def _search_for_room(self) -> None:
         """Have the idle kept workers yield for as long as jobs wait."""
@@ -440,6 +449,7 @@ class CallLogs:
             if entry is None:
                 return Grant()
             await self._append(log, replace(entry, previous=log.head))
+        await self._end_unneeded_pool(log)
         return Grant(calls=tuple(outcome.call for outcome in entry.outcomes))
 
     async def _close(self, log: _Log, job: Job) -> Grant:
@@ -448,6 +458,7 @@ class CallLogs:
         async with log.lock:
             if not kept.calls.is_closed:
                 await self._append(log, LogEntry(previous=log.head, round=log.queue.round, closes=True))
+        await self._end_unneeded_pool(log)
         return Grant()
 
     async def _publish(self, log: _Log, job: Job) -> None:

@@ -10,6 +10,7 @@ from typing import Final, final
 from msgspec.structs import replace
 
 from orch.core.operations.context import Context
+from orch.core.operations.jobs import DeregisterJob
 from orch.core.operations.replies import evaluation_of
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.workloads.workers import current_workers, have_all_items_ended, worker_limit
@@ -134,6 +135,18 @@ class WorkerCount:
         is_blocked = bool(state.blocked_evals_by_job(job.namespace, job.id))
         evals = (self._evaluation(job),) if is_blocked else ()  # which takes the job out of the queue
         await self._replica.propose(AllocUpdateDesiredTransition(allocs=marks, evals=evals))
+
+    async def leave_queue(self) -> None:
+        """End a closed pool without open calls, if it waits for a worker. No exchange would record that end."""
+        job, state = self._steered_job(), self._replica.store.snapshot()
+        if job is None or state.live_alloc_count(job.namespace, job.id):
+            return
+        if workers := current_workers(state, job):
+            await self.record_end(job, workers[-1], lambda: asyncio.sleep(0, ""))
+            return
+        stop = DeregisterJob(namespace=job.namespace, job_id=job.id, keeps_children=True)
+        for command in stop.decide(state, self._context()).commands:
+            await self._replica.propose(command)
 
     def _evaluation(self, job: Job) -> Evaluation:
         return replace(evaluation_of(job, JOB_SCALING, self._context()), job_modify_index=job.job_modify_index)
