@@ -28,7 +28,7 @@ LANES: Final = {
     "core": Lane(("",)),
     "scheduling": Lane(("core/scheduling/",)),
     "runs": Lane(("sdk/", "task/", "manual/", "server/ui/"), ("frameworks", "poetry")),
-    "executor": Lane(("sdk/test_cpython_executor.py",), ("cpython_tests",)),
+    "executor": Lane(("sdk/test_cpython_executor.py", "cluster/test_searches.py"), ("cpython_tests",)),
     "programs": Lane(("cluster/test_team_programs.py",), ("frameworks", "poetry", "serve")),
     "frameworks": Lane(("cluster/test_frameworks.py",), ("frameworks",)),
     "examples": Lane(("cluster/test_sweep_examples.py", "devices/", "sdk/test_forwarding.py"), ("frameworks",)),
