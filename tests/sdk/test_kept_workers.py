@@ -207,7 +207,7 @@ def test_only_the_call_during_which_its_workers_are_killed_fails(running, kept):
     submit = kept(work)
     calls = [submit(value) for value in (1, None, 2)]
     killed = set()
-    for _ in range(2):  # the call starts again, because it was not the first call of its first worker
+    for _ in range(3):  # the call fails only once two workers were killed with it as their first call
         (worker,) = wait_until(lambda: {line.split()[-1] for line in calls[1].logs()} - killed)
         running.cluster.client.put(f"/v1/client/allocation/{worker}/signal", {"Signal": "SIGKILL"})
         killed.add(worker)
