@@ -116,7 +116,7 @@ def _is_done(job: Job, state: Snapshot) -> bool:
     allocs = state.allocs_by_job(job.namespace, job.id)
     if job.is_gang:  # successes of different attempts do not add up
         newest = max((one.create_index for one in allocs), default=0)
-        allocs = [one for one in allocs if one.create_index == newest]
+        allocs = tuple(one for one in allocs if one.create_index == newest)
     complete = {one.name for one in allocs if (one.client_status, one.desired_status) == (COMPLETE, RUN)}
     return len(complete) >= sum(group.count for group in job.task_groups)
 
