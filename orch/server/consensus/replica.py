@@ -225,23 +225,12 @@ class Replica:
         Retries during an election, and when the request is lost.
         Raises: NoLeader when no leader confirms it in time.
         """
-        if self._is_current_alone():
-            await asyncio.sleep(0)  # callers repeat barriers in loops, and count on the pause
-            return
         deadline = asyncio.get_running_loop().time() + timeout
         index = await self._read_index.confirmed(deadline)
         while self.core.member.log.applied < index or self.opening.is_pending:
             if asyncio.get_running_loop().time() > deadline:
                 raise NoLeader
             await self.changed(READ_RETRY_SECONDS)
-
-    def _is_current_alone(self) -> bool:
-        """Whether this server is the only voter, which nobody can replace, and has applied its whole log."""
-        log = self.core.member.log
-        if not self._leads or log.applied != log.last:
-            return False
-        conf = self.core.status().conf
-        return conf.voters == (self.core.config.id,) and not conf.voters_outgoing
 
     # --- writes --------------------------------------------------------------------------------------------------
 
