@@ -1,4 +1,4 @@
-"""`orch exec RUN` and `orch run -in RUN`, with a member's token."""
+"""`orch exec RUN` and `orch run -in RUN`, with a member's token, which may enter only isolated tasks."""
 
 import json
 import os
@@ -14,6 +14,7 @@ from orch.common.rpc.transport import NoActor
 from orch.model.errors import Timeout, Unavailable
 from orch.model.runs.listing import ListedJob
 from orch.sdk.jobs import run_tasks
+from tests.support.marks import needs_isolation
 from tests.support.projects import write
 from tests.support.secured import shell_task
 from tests.support.wait import wait_until
@@ -40,6 +41,7 @@ def outputs(member, job):
     return {line.split()[-1] for line in member(f"outputs -list {job.id}").out.splitlines()}
 
 
+@needs_isolation
 def test_a_command_has_the_environment_of_the_runs_program(member, gpus, monkeypatch):
     write(Path.cwd(), {"sub/show.py": SHOW})
     monkeypatch.setenv("KEY", "hunter2-secret")
@@ -68,6 +70,7 @@ def test_the_task_of_a_job_file_is_entered_as_in_nomad(member):
     assert "name the run without -job" in member("exec -rank 1 -job plain pwd", code=1).err
 
 
+@needs_isolation
 def test_each_reason_why_a_run_cannot_be_entered_has_its_error(member):
     ended, waiting, running = member.finish("exit 3", name="old"), member.queue("waiting"), start(member)
     wait_until(lambda: waiting.state()["IsWaiting"])
@@ -91,6 +94,7 @@ def test_a_disconnected_node_is_named():
 
 
 @pytest.mark.parametrize("error", [NoActor, Timeout])
+@needs_isolation
 def test_a_node_that_is_away_is_named_before_the_servers_notice(world, member, monkeypatch, error):
     async def deliver(sender, target, *rest, deliver=world.parts.peers.deliver):
         if target == "node-n1":
@@ -113,6 +117,7 @@ def test_a_name_means_the_users_own_run_that_has_not_ended(member):
     assert run_tasks.find_task(member.client, "train").job_id == own.id
 
 
+@needs_isolation
 def test_a_schedules_name_means_its_launch_or_a_run_of_that_name(member):
     member("run -cron @yearly -name train -memory 200MiB sleep 300")
     assert "`orch job periodic force train` launches one now" in member("exec train true", code=1).err
@@ -132,6 +137,7 @@ def test_a_member_does_not_replace_a_colleagues_schedule_by_accident(member):
     other(line)
 
 
+@needs_isolation
 def test_changes_are_sent_and_only_what_the_run_wrote_is_its_output(member):
     write(Path.cwd(), {"t.py": "print(1)", "old": "", "notes": "a", "lib.py": "", "conf": "1"})
     job = start(member)
@@ -151,6 +157,7 @@ def test_changes_are_sent_and_only_what_the_run_wrote_is_its_output(member):
     assert Path("conf").read_text() == "23" and "old" not in ran.err and not Path(".orch-kept").exists()
 
 
+@needs_isolation
 def test_a_sent_file_in_a_declared_output_is_not_the_runs(member):
     write(Path.cwd(), {"out/first": "1", "out/gone": ""})
     job = start(member, outputs=["out"])
@@ -165,6 +172,7 @@ def test_a_sent_file_in_a_declared_output_is_not_the_runs(member):
     }  # fmt: skip
 
 
+@needs_isolation
 def test_the_rules_of_the_upload_hold(member):
     files = {".gitignore": "data\nbig\n", "data/a": "1", "big/a": "1", "private/a": "1", "state/a": "1", "vars": "A=1"}
     write(Path.cwd(), {**files, ".netrc": "1", "later": "1"})
@@ -179,6 +187,7 @@ def test_the_rules_of_the_upload_hold(member):
     assert "nothing that can be uploaded" in member("run -in train -include absent true", code=125).err
 
 
+@needs_isolation
 def test_the_command_starts_in_the_users_subdirectory_and_another_directory_is_rejected(member, tmp_path, monkeypatch):
     write(Path.cwd(), {"top": "1", "sub/t.py": "print(open('../top').read())"})
     start(member)
@@ -201,11 +210,13 @@ def test_rank_and_in_need_each_other_and_a_program(run):
     assert "-in applies only to programs" in run("run", "-in", "train", "job.hcl").err
 
 
+@needs_isolation
 def test_an_array_takes_no_files(member):
     start(member, array=range(2))
     assert "shares its working directory" in member("run -in train true", code=125).err
 
 
+@needs_isolation
 def test_breakpoint_works_on_a_terminal(member, types, monkeypatch):
     write(Path.cwd(), {"t.py": "import sys\nanswer = 6 * 7\nbreakpoint()\nsys.exit(3 + sys.stdout.isatty())"})
     start(member)
@@ -216,6 +227,7 @@ def test_breakpoint_works_on_a_terminal(member, types, monkeypatch):
     assert "43" in member("run -in train t.py", code=4).out
 
 
+@needs_isolation
 def test_a_stop_lets_the_command_save(member):
     save = "def save(*_): open('saved', 'w').close(); sys.exit()"
     write(Path.cwd(), {"t.py": f"import signal, sys\n{save}\nsignal.signal(15, save); print(1); signal.pause()"})
@@ -229,6 +241,7 @@ def test_a_stop_lets_the_command_save(member):
     assert outputs(member, job) == {"saved"}
 
 
+@needs_isolation
 def test_a_later_command_imports_neither_the_store_nor_the_submission(member):
     start(member)
     member("run -in train true")
@@ -239,6 +252,7 @@ def test_a_later_command_imports_neither_the_store_nor_the_submission(member):
     assert "orch.cli.runs.run_in" in modules and not slow.intersection(modules)
 
 
+@needs_isolation
 def test_a_held_run_takes_a_fix_and_stores_what_the_command_writes(member):
     write(Path.cwd(), {"t.py": "open('first', 'w'); 1 / 0"})
     member("run -name train -cpus 0.01 -memory 200MiB -keep-on-failure 10m t.py", code=1)

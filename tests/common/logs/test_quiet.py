@@ -2,12 +2,16 @@
 
 import asyncio
 import logging
+import re
 
 from orch.actors.wiring.duties import start_duties
 from orch.cli.main import main
 from orch.server.secrets import active_key
 from tests.support.cluster import local_cluster, until
 from tests.support.log_lines import BUSY_MACHINE
+
+NO_RUNTIME = re.compile("python tasks run without isolation.*(neither runc nor crun is installed|does not run as root)")
+"""The fast tests also run on a host without root and without system packages."""
 
 
 async def test_no_warning(tmp_path, caplog, monkeypatch):
@@ -22,4 +26,4 @@ async def test_no_warning(tmp_path, caplog, monkeypatch):
             await until(lambda: [node.status for node in cluster.server.state().nodes()] == ["ready"])
     assert "restored a snapshot" in caplog.text
     warnings = [one.getMessage() for one in caplog.records if one.levelno >= logging.WARNING]
-    assert not [text for text in warnings if not BUSY_MACHINE.search(text)]
+    assert not [text for text in warnings if not (BUSY_MACHINE.search(text) or NO_RUNTIME.search(text))]

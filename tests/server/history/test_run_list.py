@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 
 import pytest
 
@@ -274,7 +275,7 @@ def test_a_restore_warns_only_of_running_allocations(world, capfd):
 
 def test_no_cause_of_a_call_or_an_item_has_a_secret(world, tmp_path, monkeypatch):
     def fail():
-        raise ValueError(__import__("os").environ["KEY"])
+        raise ValueError(os.environ["KEY"])
 
     monkeypatch.setenv("OF_SHELL", "canary-of-a-shell")
     (tmp_path / "item.py").write_text(
