@@ -17,6 +17,8 @@ from .gang_shell import await_shell, release_members
 SIOCGIFADDR = 0x8915
 WARN_SECONDS = 300.0
 CHECK_SECONDS = 1.0
+LAST_READS = 3
+"""Before the warning. A read of /proc/net/tcp can miss a row while other sockets open and close."""
 CONNECTED = ("01", "04", "05", "06", "08")
 """The states in /proc/net/tcp of a connection that is or was established."""
 ALONE = (
@@ -119,8 +121,10 @@ class _Rendezvous:
         if self._is_settled or (now - self._checked < CHECK_SECONDS and not is_over):
             return ""
         self._checked = now
-        self._is_settled = bool(self._connections() - self._earlier)
-        if not self._is_settled and (is_over or now - self._begun > WARN_SECONDS):
+        is_due = is_over or now - self._begun > WARN_SECONDS
+        reads = LAST_READS if is_due else 1
+        self._is_settled = any(self._connections() - self._earlier for _ in range(reads))
+        if is_due and not self._is_settled:
             address = f"{os.environ['MASTER_ADDR']}:{os.environ['MASTER_PORT']}"
             print(ALONE.format(address, os.environ["WORLD_SIZE"]), file=sys.stderr, flush=True)
             self._is_settled = True
