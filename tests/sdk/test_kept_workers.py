@@ -216,11 +216,12 @@ def test_only_the_call_during_which_its_workers_are_killed_fails(running, kept):
 
 
 def test_each_call_has_the_whole_time_limit_and_no_worker_has_more(running, kept):
-    submit = kept(lambda seconds: time.sleep(seconds) or seconds, time_limit="6s")
-    calls = [submit(seconds) for seconds in (1, 600, 2, 2, 2, 2)]
-    assert values_of(calls) == [1, "the call was stopped at its time limit of 6s", 2, 2, 2, 2]
+    submit = kept(lambda seconds: time.sleep(seconds) or seconds, time_limit="12s")
+    beyond_one_limit = [1] * 13  # short calls, since a worker's start on a busy host also counts
+    calls = [submit(seconds) for seconds in (1, 600, *beyond_one_limit)]
+    assert values_of(calls) == [1, "the call was stopped at its time limit of 12s", *beyond_one_limit]
     job = running.cluster.client.get(f"/v1/job/{calls[0].id}").data
-    assert job["TaskGroups"][0]["MaxRunDuration"] == 6 * SECOND
+    assert job["TaskGroups"][0]["MaxRunDuration"] == 12 * SECOND
 
 
 @pytest.mark.parametrize("seconds", [3, 600], ids=["after half of the limit", "at the limit"])

@@ -83,6 +83,7 @@ def test_a_warning_filter_may_name_a_package_that_the_node_lacks(running, cache,
     package.__file__ = f"{sysconfig.get_path('purelib')}/only_in_the_notebook.py"
     package.Provisional = type("Provisional", (Warning,), {"__module__": package.__name__})
     monkeypatch.setitem(sys.modules, package.__name__, package)
+    warnings.resetwarnings()  # a filter of the test runner names a module of `tests`, and would send that package
     warnings.simplefilter("ignore", package.Provisional)
     warnings.simplefilter("error", BytesWarning)
     with orch.joblib_backend(1, cluster=running.cluster, **SMALL):
