@@ -101,7 +101,7 @@ def test_the_logs_stay_apart_and_have_no_password(task):
     client.until(b"Password: ")
     client.send(Kind.SIZE, PAIR.pack(40, 120))
     client.send(Kind.KEYS, b"secret\r")
-    client.until(b"120 40")
+    client.until(b"120 40\r\n")  # print writes the end of the line by itself
     client.send(Kind.KEYS, "failü\x7fed\r".encode())
     assert task.result(client) == (1, "Password: \nterces 120 40\nfailed\n", "failed\n")
 
