@@ -80,7 +80,8 @@ def _without(tree, paths):
 def judge(case, before, local, remote):
     """The differences that no message names, and the messages that are missing or needless."""
     if not remote.seen:
-        return [Fault("the program", "a result", f"exit code {remote.code}")]
+        is_rejected = remote.code == 125 and _is_excused(case, "the program", remote)
+        return [] if is_rejected else [Fault("the program", "a result", f"exit code {remote.code}")]
     own_edits = case.all("edited_by_caller")
     before = _without(before, own_edits)
     local, remote = (replace(result, tree=_without(result.tree, own_edits)) for result in (local, remote))

@@ -136,6 +136,8 @@ def poetry(random, form):
         if format_name == "poetry":  # a lock must be installed as written
             feature.is_plain = False
             feature.excuses[f"package {name}"] = ("(?i)warning", whole(name))
+            if "||" in version:  # no specifier expresses the gap, so the run is rejected
+                feature.excuses["the program"] = ("gaps in .* versions", "poetry lock")
         yield feature
 
 
