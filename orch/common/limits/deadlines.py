@@ -22,6 +22,7 @@ from typing import Any, Final, final
 
 from orch.common.limits.prepare_lock import give_way
 from orch.common.limits.threads import release_seat
+from orch.common.platform import LINUX
 
 DEADLINE: Final = 5.0
 TICK: Final = 0.1
@@ -81,6 +82,8 @@ _responded: Final[dict[str, float]] = {}
 
 def _waits_for_cpu(thread: threading.Thread) -> bool:
     """Only Linux tells. Elsewhere a busy CPU delays the caller's ticks as much as the thread."""
+    if not LINUX:
+        return thread.native_id is None
     try:
         status = Path(f"/proc/self/task/{thread.native_id}/stat").read_bytes()
     except OSError:
