@@ -54,6 +54,8 @@ def hosts() -> Iterator[Hosts]:
         for host in ("b", "laptop"):
             made.run(host, "pip install orch-*.whl")
         follow(made, "ray start")
+        for host in ("a", "b", "laptop"):  # as links, a guide's libraries would count as the member's own code
+            made.add_all_packages(host)
         made.run("a", "scp -rp ~/.ray b:")
         made.run("b", 'eval "$(orch ray-env)"')
         made.run("b", "ray start --address=a:6379")
