@@ -123,7 +123,7 @@ def read_input(scratch: Path, mib: int) -> Iterator[tuple[str, dict[str, float]]
         _rclone_copy(server, local, RCLONE_REMOTE)
         report("inputs.stored", mib, "MiB")
         for _ in range(INPUT_TURNS):
-            shutil.rmtree(next(data_dir.glob("node-*/inputs/*/*"), local))
+            shutil.rmtree(next(data_dir.glob("node-*/inputs/*/*/"), local))  # a tree, and not its listing
             yield "rclone_input", {"cold": _rclone_copy(server, RCLONE_REMOTE, local)}
             shutil.rmtree(local)
             cold = cluster.run(f"-input={INPUT}", "task.py", sample_seconds=0.5)  # samples take CPU time
