@@ -4,8 +4,8 @@
     python -m scripts.lanes --json          the names, for a workflow's matrix
     python -m scripts.lanes --needs NAME    what `scripts/setup.sh` installs for the lane
 
-A lane has a budget of 20 minutes on two cores. This module runs before the set-up, so it imports only the standard
-library.
+A lane has a budget of 20 minutes on two cores, plus the budgets of the lanes that it repeats. This module runs before
+the set-up, so it imports only the standard library.
 """
 
 from __future__ import annotations
@@ -16,10 +16,14 @@ from typing import Final, NamedTuple
 
 
 class Lane(NamedTuple):
-    """`tests` are starts of test IDs below `tests/`. `needs` come on top of what the slow tests need."""
+    """`tests` are starts of test IDs below `tests/`. `needs` come on top of what the slow tests need.
+
+    A lane that `repeats` other lanes runs their tests, and the fast and slow tests of Ray, with another release of Ray.
+    """
 
     tests: tuple[str, ...] = ()
     needs: tuple[str, ...] = ()
+    repeats: tuple[str, ...] = ()
 
 
 FINE_TUNE: Final = "cluster/test_real_size.py::test_an_interrupted_fine_tune_ends_with_the_weights_of_a_local_run"
@@ -75,8 +79,8 @@ LANES: Final = {
     "walks": Lane(("guarantees/test_search.py::test_long_random_sequences",)),
     "simulations": Lane(("sim/",)),
     # scripts/versions.sh runs these.
-    "oldest": Lane(),
-    "newest": Lane(),
+    "oldest": Lane(repeats=("ledger", "evictions")),
+    "newest": Lane(repeats=("ledger", "evictions")),
 }
 
 
@@ -85,6 +89,12 @@ def lane_of(test_id: str) -> str:
     names = {start: name for name, lane in LANES.items() for start in lane.tests}
     matches = [start for start in names if test_id.removeprefix("tests/").startswith(start)]
     return names[max(matches, key=len)]
+
+
+def is_in_lane(name: str, test_id: str, *, is_extended: bool, tests_ray: bool) -> bool:
+    """Whether a lane runs a test."""
+    repeats = LANES[name].repeats
+    return lane_of(test_id) in (name, *repeats) if is_extended else tests_ray and bool(repeats)
 
 
 def lanes_of_file(path: str) -> set[str]:

@@ -41,7 +41,7 @@ unset PYTHONDONTWRITEBYTECODE  # or every pytest worker compiles all test module
 if [ "$tier" = --lane ]; then
     reports=("${skips[@]}" --junitxml=".venv/lane-$2.xml")
     case $2 in
-        oldest | newest) exec scripts/versions.sh "$2" "${reports[@]}" -m "not extended" --group ray --verbose ;;
+        oldest | newest) exec scripts/versions.sh "$2" "${reports[@]}" --lane="$2" --verbose ;;
         guarantees | sequences | walks | simulations) pytest+=(-n 2) ;;  # the clusters of the other lanes need both cores
     esac
     exec "${pytest[@]}" --lane="$2" --verbose --verbose --durations=10 --junitxml=".venv/lane-$2.xml"

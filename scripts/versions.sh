@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Test the ends of Ray's range in pyproject.toml. Each end is a lane of `scripts/test.sh`.
+# Test the oldest Ray that pyproject.toml allows, or the newest that is published. Each is a lane of `scripts/test.sh`.
+# The lock is ignored: all other packages are the newest that fit, as a user's installation gets them.
 #
 #   scripts/versions.sh oldest PYTEST_ARGUMENTS   with the oldest Ray
 #   scripts/versions.sh newest PYTEST_ARGUMENTS   with the newest Ray
@@ -20,10 +21,8 @@ prefix=$PWD/.venv/versions/$end
 install=(.venv/bin/uv pip install --quiet --python "$prefix/bin/python" --compile-bytecode)
 export UV_SYSTEM_CERTS=1
 [ -x "$prefix/bin/python" ] || .venv/bin/uv venv --quiet --python .venv/bin/python "$prefix"
-"${install[@]}" --require-hashes --requirement requirements.lock
 ray=$(.venv/bin/uv pip compile --quiet --python "$prefix/bin/python" --no-deps --no-annotate --no-header --resolution $resolution - <<<"$ray_range")
-"${install[@]}" "$ray"
-"${install[@]}" --no-deps --no-build-isolation --editable .
+"${install[@]}" --upgrade "$ray" --editable ".[test]"
 
 export PATH="$prefix/bin:$PATH:$PWD/.venv/programs/bin" CI=1
 unset PYTHONDONTWRITEBYTECODE

@@ -20,7 +20,7 @@ from hypothesis import HealthCheck, settings
 from orch.common.platform.memory_tuning import freeze_heap
 from orch.common.storage.wal import WriteAheadLog
 from orch.sdk.launch import transfers
-from scripts.lanes import LANES, lane_of, lanes_of_file
+from scripts.lanes import LANES, is_in_lane, lanes_of_file
 from tests.support import wait
 from tests.support.metadata import serve_no_cloud
 from tests.support.ports import refusing_address
@@ -96,6 +96,8 @@ _WITH_MANY_SUBJECTS = (
     "tests/cluster/", "tests/common/", "tests/core/", "tests/model/", "tests/server/", "tests/sdk/",
     "tests/node/run_data/",
 )  # fmt: skip
+_OF_RAY_INTERNALS = ("tests/common/rpc/test_ray_internals.py", "tests/cluster/dev_ray/test_own_ray.py")
+"""These start no cluster, but depend on the release of Ray."""
 _EXTENDED_TIMEOUT = 1200
 """The budget of a whole lane."""
 
@@ -113,8 +115,10 @@ def _group(item: pytest.Item) -> str:
 
 
 def _is_selected(config: pytest.Config, item: pytest.Item) -> bool:
-    lane = lane_of(item.nodeid) if item.get_closest_marker("extended") else ""
-    return config.getoption("lane") in (None, lane) and config.getoption("group") in (None, _group(item))
+    if (lane := config.getoption("lane")) is None:
+        return True
+    tests_ray = _group(item) == "ray" or item.nodeid.startswith(_OF_RAY_INTERNALS)
+    return is_in_lane(lane, item.nodeid, is_extended=bool(item.get_closest_marker("extended")), tests_ray=tests_ray)
 
 
 @pytest.hookimpl(wrapper=True)
@@ -129,14 +133,13 @@ def pytest_runtest_protocol(item: pytest.Item):
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--lane", choices=list(LANES), help="run only the extended tests of this lane")
-    parser.addoption("--group", help="run only the tests of this group, such as ray or docker")
+    parser.addoption("--lane", choices=list(LANES), help="run only the tests of this lane")
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
     """A lane does not import the test files of other lanes."""
     lane = config.getoption("lane")
-    if lane is None or not collection_path.match("test_*.py"):
+    if lane is None or LANES[lane].repeats or not collection_path.match("test_*.py"):
         return None
     return lane not in lanes_of_file(collection_path.relative_to(config.rootpath).as_posix()) or None
 

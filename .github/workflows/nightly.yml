@@ -28,7 +28,8 @@ jobs:
   lane:
     needs: list
     runs-on: ubuntu-24.04
-    timeout-minutes: 40 # with the set-up
+    # With the set-up. The lanes of Ray's releases repeat two other lanes.
+    timeout-minutes: ${{ (matrix.lane == 'oldest' || matrix.lane == 'newest') && 80 || 40 }}
     strategy:
       fail-fast: false
       matrix:

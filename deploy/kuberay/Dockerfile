@@ -9,7 +9,7 @@ FROM python:3.14-slim
 # KubeRay's probes call wget, and need the dashboard agent of ray[default]. torch.compile needs a compiler.
 RUN apt-get update && apt-get install -y --no-install-recommends wget g++ && rm -rf /var/lib/apt/lists/*
 COPY deploy/constraints.txt dist/orch-*.whl /tmp/install/
-# A base image's own Ray is never replaced: the build fails unless constraints.txt names that release. orch accepts 2.55 to 2.61.
+# A base image's own Ray is never replaced: the build fails unless constraints.txt names that release. orch needs 2.57 or newer.
 RUN pip install --no-cache-dir -c /tmp/install/constraints.txt /tmp/install/orch-*.whl 'ray[default]' $(pip list --format=freeze | grep ^ray==)
 
 # GKE mounts NVIDIA's driver here, and leaves the paths to the image.

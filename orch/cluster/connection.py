@@ -13,14 +13,14 @@ from typing import Final
 from orch.cluster.agent.local_ray import agent_environment
 from orch.cluster.ray_job import check_not_joined, join_ray
 from orch.cluster.ray_tls import Address, join_variables
+from orch.common.rpc import ray_releases
 from orch.common.rpc.ray_internals import Private, require
 from orch.config.files import ConfigError, host_paths, load
-from orch.config.settings.ray_settings import is_too_old
 from orch.model.errors import UserError
 
 KNOCK_SECONDS: Final = 10.0
 MAX_PORT: Final = 65_535
-_REQUIREMENT: Final = "orch needs Ray 2.55 to 2.61 and Python 3.14"
+_REQUIREMENT: Final = f"orch needs Ray {ray_releases.OLDEST_RAY} or newer, and Python 3.14"
 _VERSION_HELP: Final = (
     f"Install the same versions on all hosts. {_REQUIREMENT}. If pip replaced an older Ray when it installed orch, "
     "restart Ray on all hosts; or, to keep the cluster as it is and without orch, install the cluster's release of Ray "
@@ -60,11 +60,10 @@ def connect(address: str = "auto") -> None:
             head = head_address(address)
             socket.create_connection(head, timeout=KNOCK_SECONDS).close()  # Ray itself would retry for minutes
             os.environ.update(join_variables(head))
-        import ray
-
-        if is_too_old(ray.__version__):  # such a Ray would accept this driver, and then fail to start orch's actors
+        if ray_releases.is_too_old():  # such a Ray would accept this driver, and fail later
             raise UserError(
-                f"Ray {ray.__version__} on this host is too old: {_REQUIREMENT}. Upgrade and restart Ray on all hosts"
+                f"Ray {ray_releases.installed_ray()} on this host is too old: {_REQUIREMENT}. "
+                "Upgrade and restart Ray on all hosts"
             )
         check_not_joined()
         require(Private.LOAD_CONFIG)("")  # Ray has read its variables already if the program imported it earlier

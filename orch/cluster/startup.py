@@ -23,6 +23,8 @@ from orch.cluster.placement import found_cluster
 from orch.cluster.planning import Plan, make_plan
 from orch.cluster.ray_checks import check_ray, check_server_hosts, check_withheld
 from orch.cluster.waves import in_waves
+from orch.common.rpc.ray_internals import check_needed_names
+from orch.common.rpc.ray_releases import is_untested, untested_notice
 from orch.config.files import Setting
 from orch.config.files.layers import from_settings, under
 from orch.config.settings.node_options import check_options
@@ -72,6 +74,9 @@ def up(
     Fields of `settings` that differ from their defaults override the stored settings, and `changes` override both.
     Raises: UserError for settings that cannot be applied, SystemFailure if the cluster does not come up.
     """
+    check_needed_names()  # Ray lets only hosts with the head's release join, so this host stands for all
+    if is_untested():
+        warn(untested_notice())
     changes = changes or Changes()
     if settings is not None:
         flags = {**from_settings(settings, "ClusterSettings"), **changes.flags}

@@ -44,6 +44,7 @@ from orch.model.command import RootKeyUpsert
 from orch.model.encoding.codec import encode_command, pack, unpack
 from orch.model.errors import Conflict, OrchError, SystemFailure, Timeout, UserError
 from tests.support.ports import free_port
+from tests.support.ray_release import pretend_ray
 
 
 @dataclass
@@ -350,19 +351,19 @@ def test_another_release_of_ray_is_explained_with_the_images_that_fit(monkeypatc
     monkeypatch.setenv("RAY_DEFAULT_PYTHON_VERSION_MATCH_LEVEL", "minor")
     with (
         socket.create_server(("127.0.0.1", 0)) as head,
-        pytest.raises(UserError, match=r"2\.46\.0.*Ray 2\.55 to 2\.61 and Python 3\.14"),
+        pytest.raises(UserError, match=r"2\.46\.0.*Ray 2\.57 or newer, and Python 3\.14"),
     ):
         cluster.connect(f"127.0.0.1:{head.getsockname()[1]}")
 
 
 def test_an_installed_ray_that_is_too_old_is_rejected_before_the_cluster_is_joined(monkeypatch) -> None:
-    monkeypatch.setattr("ray.__version__", "2.49.0")
+    pretend_ray(monkeypatch, "2.56.1")
     monkeypatch.setattr("ray.init", lambda **_: pytest.fail("joined the cluster"))
     monkeypatch.setattr("orch.cluster.ray_tls.PROBE_SECONDS", 0.01)  # this head never responds
     monkeypatch.setenv("RAY_DEFAULT_PYTHON_VERSION_MATCH_LEVEL", "minor")
     with (
         socket.create_server(("127.0.0.1", 0)) as head,
-        pytest.raises(UserError, match=r"Ray 2\.49\.0 .* too old.*Ray 2\.55 to 2\.61 and Python 3\.14"),
+        pytest.raises(UserError, match=r"Ray 2\.56\.1 .* too old.*Ray 2\.57 or newer, and Python 3\.14"),
     ):
         cluster.connect(f"127.0.0.1:{head.getsockname()[1]}")
 

@@ -6,13 +6,18 @@ import sys
 
 import pytest
 
+from orch.common.rpc.ray_releases import is_untested
+
 PROGRAM = """
-import ray, grpc, ipaddress, psutil, pytest
+import ray, grpc, ipaddress, psutil, pytest, sys
 from ray.core.generated import gcs_service_pb2 as messages, gcs_service_pb2_grpc as services
 from orch import cluster
+from orch.common.rpc import ray_releases
 from orch.config.settings.records import ClusterSettings
 from tests.support.ports import free_port
 
+if sys.argv[1] == "untested":
+    ray_releases.NEWEST_TESTED_RAY = "2.0"
 with cluster.dev(ClusterSettings(http_port=free_port()), temporary=True):
     own = [psutil.Process(), *psutil.Process().children(recursive=True)]
     pids = {process.pid for process in own}
@@ -25,6 +30,10 @@ with cluster.dev(ClusterSettings(http_port=free_port()), temporary=True):
 
 
 @pytest.mark.slow
-def test_ray_listens_on_loopback_and_needs_its_token(pytestconfig):
+@pytest.mark.parametrize("release", ["installed", pytest.param("untested", marks=pytest.mark.extended)])
+def test_ray_listens_on_loopback_and_needs_its_token(pytestconfig, release):
     environment = {name: value for name, value in os.environ.items() if not name.startswith("RAY_")}
-    subprocess.run([sys.executable, "-c", PROGRAM], cwd=pytestconfig.rootpath, env=environment, check=True)
+    command = [sys.executable, "-c", PROGRAM, release]
+    done = subprocess.run(command, cwd=pytestconfig.rootpath, env=environment, capture_output=True, text=True)
+    assert done.returncode == 0, done.stderr
+    assert done.stderr.count("the newest that this orch was tested with") == (release == "untested" or is_untested())

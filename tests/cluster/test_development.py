@@ -13,10 +13,12 @@ import pytest
 
 from orch import cluster
 from orch.cluster.dev_ray.forked_workers import FORK_SERVER, ForkServer
+from orch.common.rpc.ray_releases import is_untested
 from orch.config.settings.records import ClusterSettings
 from orch.model.errors import OrchError
 from orch.sdk.client.sync_client import Client
 from tests.support.ports import free_port
+from tests.support.ray_release import needs_tested_ray
 from tests.support.wait import wait_until
 
 DRIVER = """
@@ -30,6 +32,8 @@ while True:
 OMITTED = ("dashboard.py", "DashboardAgent", "dashboard/agent.py", "monitor.py")
 if sys.platform == "linux":
     OMITTED += ("RuntimeEnvAgent",)  # until the driver needs the agent
+if is_untested():
+    OMITTED = ()
 
 
 def output(client: Client) -> bytes:
@@ -74,6 +78,7 @@ def archive(directory: Path, name: str, files: dict[str, str]) -> str:
 
 @pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
+@needs_tested_ray
 def test_workers_with_a_runtime_environment_are_no_forks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def describe() -> dict[str, object]:
         seen = {"parent": os.getppid(), "has_orch": "orch.actors.preload" in sys.modules}

@@ -37,17 +37,17 @@ def test_every_command_pins_the_installed_ray_or_has_a_virtual_environment_of_it
 @pytest.mark.slow
 @cases(
     ("installed", "afterwards"),
-    no_ray=(None, {"orch-1.0", "ray-2.61.0"}),
-    a_ray_that_fits=("2.55.0", {"orch-1.0", "ray-2.55.0"}),
-    an_older_ray=("2.49.0", {"ray-2.49.0"}),
-    a_newer_ray=("3.0.0", {"ray-3.0.0"}),
+    no_ray=(None, {"orch-1.0", "ray-3.0.0"}),
+    a_ray_that_fits=("2.57.0", {"orch-1.0", "ray-2.57.0"}),
+    an_older_ray=("2.56.1", {"ray-2.56.1"}),
+    a_newer_ray=("2.99.0", {"orch-1.0", "ray-2.99.0"}),
 )
 def test_the_command_of_the_readme_installs_ray_only_where_there_is_none(tmp_path, installed, afterwards):
     """The wheels are stand-ins with orch's requirement of Ray. Ray's images, too, install Ray from a wheel's file."""
     (command,) = re.findall(r"all\$ (pip install .*)", (ROOT / "README.md").read_text(encoding="utf-8"))
     dependencies = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]["dependencies"]
     make_wheel(tmp_path, "orch", "1.0", needs=[one for one in dependencies if one.startswith("ray")])
-    wheels = {one: make_wheel(tmp_path / "index", "ray", one) for one in ("2.49.0", "2.55.0", "2.61.0", "3.0.0")}
+    wheels = {one: make_wheel(tmp_path / "index", "ray", one) for one in ("2.56.1", "2.57.0", "2.99.0", "3.0.0")}
     subprocess.run([sys.executable, "-m", "venv", "--without-pip", tmp_path / "venv"], check=True)
     (tmp_path / "tools").mkdir()
     (tmp_path / "tools/pip").symlink_to(Path(find_spec("pip").origin).parent)

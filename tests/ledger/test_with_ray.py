@@ -11,6 +11,7 @@ import psutil
 import pytest
 
 from tests.support.ray_cluster import worker_of
+from tests.support.ray_release import needs_tested_ray
 from tests.support.shared_host import SharedHost, eventually, shared_host
 
 pytestmark = pytest.mark.slow
@@ -61,6 +62,7 @@ def test_orch_and_ray_never_hold_the_same_gpu(host: SharedHost) -> None:
     host.user("stop", "second")
 
 
+@needs_tested_ray
 def test_groups_with_reused_ids_add_no_record_and_hold_their_gpus(host: SharedHost) -> None:
     """The previous scenario has left IDs for the job's groups."""
     gang = host.user("pending_group", "gang", "", [8, 9])

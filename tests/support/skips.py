@@ -33,6 +33,8 @@ EXPECTED = (
     "needs a recent podman",
     "there is no other Python beside this interpreter",
     "this host lacks the Python that has pickled the fixture's functions",
+    # the lane `newest`, in which orch turns its private optimizations off
+    "this Ray is newer than the tested releases",
     # fixtures that an older Python wrote; tests/compat/0.6.0-py314 runs these tests
     "only the Python that orch runs in has the node's orch",
 )

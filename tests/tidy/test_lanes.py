@@ -4,7 +4,7 @@ import re
 import subprocess
 from pathlib import Path
 
-from scripts.lanes import LANES, lane_of, lanes_of_file
+from scripts.lanes import LANES, is_in_lane, lane_of, lanes_of_file
 
 ROOT = Path(__file__).parents[2]
 
@@ -29,6 +29,17 @@ def test_the_longest_match_decides_and_no_test_is_left_out():
     assert lane_of("tests/drivers/test_guest.py::test_boot") == "guest"
     assert lane_of("tests/drivers/test_exec.py::test_start") == "containers"
     assert lane_of("tests/new_subject/test_new.py::test_new") == "core"
+
+
+def test_the_lanes_of_rays_releases_repeat_the_ledger_the_evictions_and_the_slow_tests_of_ray():
+    def lanes(test_id, **kind):
+        return {name for name in LANES if is_in_lane(name, f"tests/{test_id}::test_one", **kind)}
+
+    assert lanes("ledger/test_parking.py", is_extended=True, tests_ray=True) == {"ledger", "oldest", "newest"}
+    assert lanes("deploy/test_evictions.py", is_extended=True, tests_ray=False) == {"evictions", "oldest", "newest"}
+    assert lanes("cluster/test_readme.py", is_extended=True, tests_ray=True) == {"readme"}
+    assert lanes("cluster/test_readme.py", is_extended=False, tests_ray=True) == {"oldest", "newest"}
+    assert lanes("core/test_one.py", is_extended=False, tests_ray=False) == set()
 
 
 def test_the_setup_installs_each_need():

@@ -24,7 +24,7 @@ from typing import Final, NamedTuple
 from orch.cli.command import Call, command, option, switch
 from orch.cli.display.problems import graded_problems
 from orch.common.platform import WINDOWS, sockets
-from orch.config.settings.ray_settings import OLDEST_RAY, is_too_old
+from orch.common.rpc import ray_releases
 from orch.config.settings.records import DEFAULT_DATA_DIR
 from orch.model.errors import OrchError
 from orch.model.nodes.node import MAX_DYNAMIC_PORT, MIN_DYNAMIC_PORT
@@ -86,15 +86,17 @@ def _python(call: Call) -> Iterator[Finding]:
 
 def _ray(call: Call) -> Iterator[Finding]:
     try:
-        version = metadata.version("ray")
+        version = ray_releases.installed_ray()
     except metadata.PackageNotFoundError:
         yield Finding(BAD, "Ray is not installed", "a host of the cluster needs it: pip install ray")
         return
-    if is_too_old(version):
-        oldest = ".".join(map(str, OLDEST_RAY))
-        yield Finding(BAD, f"Ray {version} is too old", f"install Ray {oldest} or newer, on all hosts")
-        return
-    yield Finding(GOOD, f"Ray {version}")
+    if ray_releases.is_too_old():
+        yield Finding(BAD, f"Ray {version} is too old", f"install Ray {ray_releases.OLDEST_RAY} or newer, on all hosts")
+    elif ray_releases.is_untested():
+        fix = f"upgrade orch or install Ray {ray_releases.NEWEST_TESTED_RAY}, on all hosts"
+        yield Finding(DOUBTFUL, ray_releases.untested_notice(), fix)
+    else:
+        yield Finding(GOOD, f"Ray {version}")
 
 
 def _ray_cluster(call: Call) -> Iterator[Finding]:

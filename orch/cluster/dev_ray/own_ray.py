@@ -22,7 +22,6 @@ from orch.model.errors import SystemFailure
 RAY_ENVIRONMENT: Final[Mapping[str, str]] = {
     **REQUIRED,
     "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "0",  # the only setting that makes Ray listen on loopback only
-    "RAY_ACCEL_ENV_VAR_OVERRIDE_ON_ZERO": "0",  # the default of newer releases; Ray 2.55 warns without it
     "RAY_enable_timeline": "0",
     "RAY_event_stats": "0",
     "RAY_enable_metrics_collection": "0",

@@ -9,7 +9,7 @@
 | log monitor | a thread of this process, so that drivers still receive their workers' output |
 
 `ray.init` has no options for these, so the methods that start the daemons are replaced while Ray starts. With a Ray
-that has other methods, the daemons start as usual.
+that has other methods, or that is untested, the daemons start as usual.
 """
 
 from __future__ import annotations
@@ -31,6 +31,7 @@ import psutil
 from orch.cluster.dev_ray.forked_workers import ForkServer
 from orch.common.platform import LINUX
 from orch.common.rpc.ray_internals import Private, find, require, with_worker_stub
+from orch.common.rpc.ray_releases import is_untested
 from orch.model.errors import SystemFailure
 from orch.task.processes.kernel import DirectoryWatcher
 
@@ -107,6 +108,9 @@ class LogForwarder:
 @contextmanager
 def fewer_daemons(logs: LogForwarder, ports: ExitStack, forks: ForkServer | None = None) -> Iterator[None]:
     """A Ray head that starts within this context omits the daemons above. Close `ports` after Ray's shutdown."""
+    if is_untested():
+        yield
+        return
     node_class = find(Private.NODE)
 
     def skip(original: Any, node: Any, **options: Any) -> None:

@@ -7,6 +7,8 @@ expect that, so two rules make a reused ID look like Ray's own retry of the old 
 - An ID keeps its node and its bundles until that node dies. A raylet that has missed a removal keeps the old bundle,
   and grants any bundle with the same ID without reserving more.
 
+Both rules rest on how the head behaves, and a wrong reuse aborts the head. So an untested Ray gets no reused ID.
+
 A key is `NODE/SHAPE/REMOVED_AT/ID/GENERATION`. Only the process that deletes a key may use the ID.
 """
 
@@ -18,6 +20,7 @@ from hashlib import blake2b
 from typing import Final
 
 from orch.common.rpc import ray_internals
+from orch.common.rpc.ray_releases import is_untested
 
 QUARANTINE: Final = 7200.0
 """Seconds. Ray's head gives up a partitioned raylet sooner: after five health checks of at most `LONG_MS` each."""
@@ -34,12 +37,14 @@ def _prefix(node_id: str, bundles: Sequence[Mapping[str, float]]) -> str:
 
 def add(group_id: str) -> None:
     """Offer the ID of a group that has just been removed."""
-    if old := ray_internals.reusable_group(group_id):
+    if not is_untested() and (old := ray_internals.reusable_group(group_id)):
         ray_internals.put_key(f"{_prefix(old.node_id, old.bundles)}{int(time.time())}/{group_id}/{old.generation}")
 
 
 def take(node_id: str, bundles: Sequence[Mapping[str, float]]) -> str | None:
     """Claim an ID for a new group; None if the group needs a new ID."""
+    if is_untested():
+        return None
     for prefix in (_prefix(node_id, bundles), f"{UNBOUND}/"):
         for key in ray_internals.list_keys(prefix):
             _, _, removed_at, group_id, generation = key.split("/")
@@ -52,6 +57,8 @@ def take(node_id: str, bundles: Sequence[Mapping[str, float]]) -> str | None:
 
 def unbind_from_dead_nodes(alive_nodes: Callable[[], Container[str]]) -> None:
     """Let any group use the IDs of dead nodes."""
+    if is_untested():
+        return
     keys = ray_internals.list_keys("")
     alive = alive_nodes()  # after the listing, so that a node that has just joined is included
     for key in keys:

@@ -4,7 +4,7 @@
 requests of one event loop turn share one Ray call for each peer, which returns as soon as any response is ready
 (`batching.py`). Large messages travel in fragments, not through Ray's object store. Bulk messages use a second event
 loop (`bulk.py`), and a server receives them in a Ray concurrency group. `ray_internals.py` has every private name of
-Ray that orch uses.
+Ray that orch uses, and `ray_releases.py` says on which releases orch trusts their behaviour.
 
 - Nodes call any server (`server_pool.py`), so followers combine the calls of many nodes. Schedulers call the leader
   directly, while a follower reports a change of leader (`leader_route.py`).

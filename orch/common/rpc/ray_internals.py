@@ -17,6 +17,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+from orch.common.rpc.ray_releases import NEWEST_TESTED_RAY, installed_ray
 from orch.model.errors import SystemFailure
 
 NODE_ID_LABEL: Final = "ray.io/node-id"
@@ -66,6 +67,20 @@ class Private(Enum):
     RAYLET = "ray._raylet:"
 
 
+_OF_OWN_RAY: Final = frozenset({
+    Private.COMMAND_LINE, Private.IS_MULTI_HOST, Private.CONSTANTS, Private.GCS_CHANNEL, Private.NODE_SERVICE,
+    Private.UNREGISTER_REQUEST, Private.LOG_MONITOR, Private.NODE, Private.SERVICES, Private.RAYLET,
+})  # fmt: skip
+"""`orch dev` and `orch agent` resolve these when they start Ray. A Ray that the operator starts needs none of them."""
+_WITH_FALLBACK: Final = frozenset({
+    Private.SYSTEM_CONFIG, Private.TOKEN_AUTH, Private.DASHBOARD_ADDRESS, Private.RESOURCE_USAGE, Private.GCS_ACCESSOR,
+    Private.ACTOR_RECORD, Private.ACTOR_STATE, Private.RESTARTING, Private.DEAD, Private.GROUP_RECORD,
+    Private.GROUP_SERVICE, Private.GROUP_REQUEST, Private.PUT_KEY, Private.LIST_KEYS, Private.DELETE_KEY,
+})  # fmt: skip
+NEEDED: Final = tuple(name for name in Private if name not in _OF_OWN_RAY | _WITH_FALLBACK)
+"""A running cluster cannot do without these."""
+
+
 class LiveActor(NamedTuple):
     """A running actor, as Ray lists it.
 
@@ -112,11 +127,21 @@ def find(name: Private) -> Any:
 def require(name: Private) -> Any:
     """The object with this name. Raises: SystemFailure."""
     if (found := find(name)) is None:
-        raise SystemFailure(
-            f"this release of Ray lacks {name.value}, which orch needs: "
-            "reinstall orch with pip on all hosts, which installs a supported Ray"
-        )
+        raise _lacks([name])
     return found
+
+
+def check_needed_names() -> None:
+    """Find a missing name now, and not when an actor first needs that name. Raises: SystemFailure."""
+    if missing := [name for name in NEEDED if find(name) is None]:
+        raise _lacks(missing)
+
+
+def _lacks(names: Sequence[Private]) -> SystemFailure:
+    return SystemFailure(
+        f"Ray {installed_ray()} lacks {', '.join(name.value for name in names)}, which orch needs: "
+        f"on all hosts, upgrade orch or install Ray {NEWEST_TESTED_RAY}"
+    )
 
 
 def system_config() -> Mapping[str, Any]:
@@ -134,7 +159,7 @@ def requires_token() -> bool:
 def reload_authentication() -> None:
     """Have this process send its token, although Ray was imported before the environment asked for tokens.
 
-    Ray 2.55 reads the mode only at import. Raises: SystemFailure.
+    Ray 2.57 reads the mode only at import. Raises: SystemFailure.
     """
     import ray
 

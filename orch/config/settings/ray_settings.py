@@ -11,7 +11,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-OLDEST_RAY: Final = (2, 55)
 REQUIRED: Final[Mapping[str, str]] = {
     "RAY_AUTH_MODE": "token",
     "RAY_DEFAULT_PYTHON_VERSION_MATCH_LEVEL": "minor",  # hosts get patch releases of Python at different times
@@ -63,8 +62,3 @@ def ray_variables(limits: str = "long") -> dict[str, str]:
         "RAY_gcs_rpc_server_reconnect_timeout_s": "3600",  # actors keep working until there is a new head
         **{f"RAY_{name}": str(value) for name, value in chosen.items()},
     }
-
-
-def is_too_old(ray_version: str) -> bool:
-    """Whether that release of Ray precedes the releases that orch accepts."""
-    return tuple(int(part) for part in ray_version.split(".")[:2]) < OLDEST_RAY

@@ -12,6 +12,7 @@ from orch.common.ledger import free_ids, groups
 from orch.common.ledger.free_ids import QUARANTINE
 from orch.common.rpc import ray_internals
 from orch.common.rpc.ray_internals import NODE_ID_LABEL, Private
+from tests.support.ray_release import pretend_ray
 
 pytestmark = pytest.mark.slow
 ID = "1" * 36
@@ -54,6 +55,15 @@ def test_an_id_is_taken_once_and_only_after_its_quarantine(head: Head) -> None:
     assert free_ids.take("a", GPU) is None
     head.now += 1
     assert [free_ids.take("a", GPU) for _ in range(2)] == [ID, None]
+
+
+def test_an_untested_ray_neither_stores_nor_reuses_an_id(head: Head, monkeypatch: pytest.MonkeyPatch) -> None:
+    head.offer_and_wait()
+    offered = dict(head.keys)
+    pretend_ray(monkeypatch, "3.0.0")
+    head.offer_and_wait()
+    free_ids.unbind_from_dead_nodes(set)
+    assert (free_ids.take("a", GPU), head.keys) == (None, offered)
 
 
 def test_an_id_keeps_its_node_and_bundles_until_the_node_dies(head: Head) -> None:

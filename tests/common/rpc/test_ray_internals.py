@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from orch.cluster import startup
 from orch.common.rpc import ray_internals
 from orch.common.rpc.ray_internals import Private, find, require
 from orch.model.errors import SystemFailure
@@ -58,8 +59,19 @@ def test_a_missing_name_has_a_fallback_or_a_clear_error(monkeypatch: pytest.Monk
     assert ray_internals.requires_token()
     assert ray_internals.system_config() == {}
     assert not ray_internals.is_restarting(object())
-    with pytest.raises(SystemFailure, match=r"lacks .*available_resources_per_node.*reinstall orch"):
+    with pytest.raises(SystemFailure, match=r"lacks .*available_resources_per_node.*upgrade orch or install Ray 2"):
         ray_internals.available_by_node()
+
+
+@pytest.mark.usefixtures("changed_ray")
+def test_up_names_all_that_it_lacks_before_it_asks_a_host(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(startup, "make_plan", lambda *_: pytest.fail("asked the hosts"))
+    with pytest.raises(SystemFailure) as caught:
+        startup.up()
+    assert re.findall(r"ray\.[\w.:]+", str(caught.value)) == [
+        Private.AVAILABLE_RESOURCES.value,
+        Private.DRAINING_NODES.value,
+    ]
 
 
 def test_no_other_module_imports_a_private_name() -> None:
