@@ -179,6 +179,7 @@ git git
 ssh openssh-client
 rsync rsync
 curl curl
+tinyproxy tinyproxy-bin
 jq jq
 podman podman
 crun crun

@@ -224,7 +224,8 @@ def test_only_the_cloud_that_the_firmware_names_is_contacted(tmp_path, monkeypat
     assert metadata_urls({"cloud.metadata_url": "off"}, tmp_path) == {}
 
 
-def test_downloads_use_the_metadata_service_of_the_node_and_no_other():
+def test_downloads_use_the_metadata_service_of_the_node_and_no_other(monkeypatch):
+    monkeypatch.setattr("os.environ", {})
     assert passed_on({}, {}) == {}
     assert passed_on({}, metadata_urls({"cloud.metadata_url": "http://127.0.0.1:9/"})) == {
         "AWS_EC2_METADATA_SERVICE_ENDPOINT": "http://127.0.0.1:9",

@@ -1,7 +1,8 @@
 """Clients of external systems: Vault, Consul, CSI plugins, identity providers and buckets.
 
 `transport.py` is the HTTP layer of the Vault and Consul clients. `messages.py` builds protobuf classes from tables such
-as `csi_messages.py`.
+as `csi_messages.py`. `host_proxy.py` decides which requests use the host's proxy, and `outside_session.py` applies that
+to aiohttp.
 
 Throughout orch, async code makes HTTP requests with aiohttp. Blocking code uses `http.client`: directly, through
 `urllib.request`, or through urllib3 for Vault, Consul and artifacts. `requests` appears only as the base of the Docker

@@ -18,7 +18,7 @@ import aiohttp
 import msgspec
 from joserfc import jwk
 
-from orch.common.platform.tls import client_context
+from orch.common.integrations.outside_session import outside_session
 from orch.core.acl.identities import Head, LoginSettings, keys_of_set, keys_of_strings, suits
 from orch.model.errors import SystemFailure, Unauthorized
 from orch.model.values import Json
@@ -123,11 +123,10 @@ async def ask(
     Raises: SystemFailure if it is unreachable, Unauthorized if it rejects a form.
     """
     try:
-        trust = await asyncio.to_thread(client_context, ca_text=authorities) if authorities else True
         async with (
             asyncio.timeout(DEADLINE),
-            aiohttp.ClientSession(trust_env=True) as session,
-            session.request(method, address, data=form, headers=headers, ssl=trust, max_redirects=3) as response,
+            outside_session(authorities) as session,
+            session.request(method, address, data=form, headers=headers, max_redirects=3) as response,
         ):
             data = b""
             async for piece in response.content.iter_chunked(64 << 10):

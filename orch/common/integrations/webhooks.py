@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 
 import aiohttp
 
+from orch.common.integrations.host_proxy import InvalidProxy
 from orch.model.errors import SystemFailure
 from orch.model.jobs.state import State
 from orch.model.jobs.webhook import Notification, Webhook
@@ -82,6 +83,12 @@ async def send(session: aiohttp.ClientSession, hook: Webhook, message_id: str, b
         raise SystemFailure(f"no response within {SEND_SECONDS:g} s") from None
     except aiohttp.ClientSSLError:
         raise SystemFailure("the TLS handshake or the check of the certificate failed") from None
+    except InvalidProxy as error:
+        raise SystemFailure(str(error)) from None
+    except aiohttp.ClientProxyConnectionError:
+        raise SystemFailure("cannot connect to the host's proxy") from None
+    except aiohttp.ClientHttpProxyError as error:
+        raise SystemFailure(f"the host's proxy responded with status {error.status}") from None
     except (aiohttp.ClientError, OSError, ValueError) as error:
         is_connect = isinstance(error, aiohttp.ClientConnectorError)
         raise SystemFailure("cannot connect" if is_connect else "the connection failed") from None

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Final, final
 from urllib.parse import urlsplit
 
 from orch.common.integrations.buckets import Address, Login, Rejection, ServiceAccount, gcs_token, open_bucket, s3_key
+from orch.common.integrations.host_proxy import HostProxy
 from orch.common.run_data.bucket_writes import BucketWriter
 from orch.common.run_data.disk import DRAFT, MISWRITTEN
 from orch.common.run_data.shared_directory import SharedDirectory
@@ -27,6 +28,7 @@ from orch.model.errors import Unavailable
 if TYPE_CHECKING:
     from obstore.store import ObjectStore
 
+GOOGLE_ENDPOINT: Final = "https://storage.googleapis.com"
 RETRY: Final[Any] = {"max_retries": 2, "retry_timeout": timedelta(seconds=30)}
 """obstore's retries cannot be cancelled, and treat an unreachable bucket like a busy bucket. So callers back off."""
 WRITES: Final = 2
@@ -56,11 +58,13 @@ def open_cloud(
     s3_options: dict[str, Any] = {"unsigned_payload": is_verified}
     if has_checksums:
         s3_options["checksum_algorithm"] = "SHA256"
+    provider = f"https://s3.{settings.region}.amazonaws.com" if parts.scheme == "s3" else GOOGLE_ENDPOINT
+    proxy = HostProxy.of(os.environ).for_bucket(settings.endpoint or provider)
     return open_bucket(
         Address(parts.scheme, parts.netloc, settings.endpoint, settings.region, settings.is_virtual_hosted),
         _login(parts.scheme, settings.key),
         retries=RETRY,
-        http={"read_timeout": read_timeout, "default_headers": dict(headers or {})},
+        http={"read_timeout": read_timeout, "default_headers": dict(headers or {}), **proxy},
         prefix=parts.path.strip("/"),
         s3_options=s3_options,
     )

@@ -26,6 +26,7 @@ from orch.node.supervisor.messages import Launch, Logs
 PORTS: Final = (14000, 14512)
 """The port range for plugins that listen on loopback; the same as Nomad's."""
 log: Final = logging.getLogger("orch.drivers")
+_DIRECT: Final = (("grpc.enable_http_proxy", 0),)
 START_TIMEOUT: Final = 30.0
 CALL_TIMEOUT: Final = 60.0
 EXIT_TIMEOUT: Final = 5.0
@@ -146,7 +147,7 @@ class PluginProcess:
     def _connect(self) -> None:
         if self._channel is not None:
             self._channel.close()
-        self._channel = channel = grpc.insecure_channel(self._address())
+        self._channel = channel = grpc.insecure_channel(self._address(), _DIRECT)
         threading.Thread(target=_read_prints, args=(self._program.name, channel), daemon=True).start()
         if self._settings is not None:
             self._ask(channel, schema.BASE, "SetConfig", self._settings, "Nothing", CALL_TIMEOUT)
@@ -200,7 +201,7 @@ class PluginProcess:
         """Terminate the plugin, but not its tasks, and remove its files."""
         if self._is_running() and self._greeting():
             # A driver's optional `Shutdown`. The plugin is killed whatever the response.
-            with contextlib.suppress(DriverError), grpc.insecure_channel(self._address()) as channel:
+            with contextlib.suppress(DriverError), grpc.insecure_channel(self._address(), _DIRECT) as channel:
                 self._ask(channel, schema.DRIVER, "Shutdown", schema.make("Nothing"), "Nothing", EXIT_TIMEOUT)
         with contextlib.suppress(DriverError):  # the plugin has exited
             self._supervisors.signal(self._id, processes.KILL)

@@ -37,6 +37,7 @@ from orch.node.task_hooks.identity import IdentityHook
 from orch.node.task_hooks.inputs import InputsHook
 from orch.node.task_hooks.items import ItemsHook
 from orch.node.task_hooks.own_services import OwnServicesHook
+from orch.node.task_hooks.proxy import ProxyHook
 from orch.node.task_hooks.results import ResultsHook
 from orch.node.task_hooks.run_data import RunDataHook
 from orch.node.task_hooks.secrets import SecretsHook
@@ -52,6 +53,7 @@ TASK_HOOKS: Final[tuple[type[TaskHook], ...]] = (
     ApiSocketHook,
     ResultsHook,
     ItemsHook,
+    ProxyHook,
     CsiPluginHook,
     DeviceHook,
     DispatchHook,

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import quote, quote_plus
 
+from orch.common.integrations.host_proxy import CA_VARIABLE, HostProxy
 from orch.common.platform import users
 from orch.core.lifecycle import events
 from orch.model.allocs.alloc import TaskEvent
@@ -126,15 +127,16 @@ def limits_of(options: Mapping[str, str]) -> Limits:
 
 
 def passed_on(options: Mapping[str, str], metadata_urls: Mapping[str, str] | None = None) -> dict[str, str]:
-    """The environment of a download: the host's metadata service, and the variables that the operator allows."""
+    """The environment of a download: the host's metadata service, proxy and CA, and what the operator allows."""
     urls = metadata_urls or {}
     given = {
         "AWS_EC2_METADATA_SERVICE_ENDPOINT": urls.get("aws", ""),
         "GCE_METADATA_HOST": urls.get("gce", "").partition("://")[2],
         "ORCH_SSH_KNOWN_HOSTS": ARTIFACT_KNOWN_HOSTS.of(options),
+        CA_VARIABLE: os.environ.get(CA_VARIABLE, ""),
     }
     allowed = {name: os.environ[name] for name in ARTIFACT_VARIABLES.of(options) if name in os.environ}
-    return {name: value for name, value in given.items() if value} | allowed
+    return {name: value for name, value in given.items() if value} | allowed | HostProxy.of(os.environ).variables()
 
 
 def fetch(

@@ -22,11 +22,12 @@ from orch.sdk.jobs.handle import JobHandle
 from orch.sdk.launch.imports import copier, copy_objects, listing, progress
 from orch.sdk.launch.imports.source import location_of, secrets_of
 from orch.sdk.runs import run_command
+from orch.task import proxy_access
 
 log: Final = logging.getLogger("orch.sdk")
 
 OUTPUT: Final = progress.FILES
-_PROGRAM: Final = (copy_objects, copier, listing, progress, buckets)
+_PROGRAM: Final = (copy_objects, copier, listing, progress, buckets, proxy_access)
 
 
 def submit_import(client: Client, url: str, *, publish_as: str, anonymous: bool, disk: int | str | None) -> JobHandle:

@@ -18,6 +18,7 @@ from urllib.parse import quote
 import aiohttp
 
 from orch.common.clock import Clock
+from orch.common.integrations.outside_session import outside_session
 from orch.common.integrations.webhooks import Refused, body_of, send
 from orch.common.tasks import end_tasks
 from orch.model.command import DegradedJobsUpdate, NotificationsSettle
@@ -95,7 +96,7 @@ class Notifier:
         """Send the backlog, oldest first, until it is empty."""
         backoff = Backoff(FIRST_BACKOFF, LONGEST_BACKOFF)
         with suppress(OrchError):  # no longer the leader
-            async with aiohttp.ClientSession(cookie_jar=aiohttp.DummyCookieJar()) as session:
+            async with outside_session() as session:
                 while (hook := self._hook(key)) is not None:
                     rows = self._replica.store.snapshot().rows(NOTIFICATIONS).values()
                     if not (backlog := [one for one in rows if (one.namespace, one.webhook) == key]):

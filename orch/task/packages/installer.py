@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from .. import environment
+from .. import environment, proxy_access
 from ..redaction import OF_RUN, without_url_credentials
 from . import build_variables, certificates
 
@@ -66,8 +66,10 @@ def install(
     variables["PWD"] = str(directory or Path.cwd())
     if target.parent != cache or "UV_CACHE_DIR" in os.environ or variables.get("UV_LINK_MODE") == "symlink":
         variables["UV_LINK_MODE"] = "copy"  # a file that a run can edit has no link into a cached environment
-    if _run(command, variables, target, directory):
-        raise InstallFailed(f"could not install {what}: see the installer's output above")
+    with proxy_access.through_host() as proxy:
+        of_host = {name: value for name, value in proxy.items() if name not in (settings or {})}
+        if _run(command, variables | of_host, target, directory):
+            raise InstallFailed(f"could not install {what}: see the installer's output above")
     if any(target.glob("lib/*/site-packages/*.dist-info/uv_build.json")):
         mark_as_built(target)
 

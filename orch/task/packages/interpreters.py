@@ -58,6 +58,7 @@ def _download(specifier: str, local: str) -> str:
     import subprocess  # slow, and a run whose Python is installed does without
     from pathlib import Path
 
+    from .. import proxy_access
     from . import certificates
 
     uv = environment.uv()
@@ -77,5 +78,7 @@ def _download(specifier: str, local: str) -> str:
     if python := cached(subprocess.DEVNULL):
         return python
     print(f"installing Python {shown(specifier)}", file=sys.stderr, flush=True)
-    subprocess.call([uv, "python", "install", "--no-config", "--no-bin", specifier], env=variables, stdout=sys.stderr)
+    with proxy_access.through_host() as proxy:
+        install = [uv, "python", "install", "--no-config", "--no-bin", specifier]
+        subprocess.call(install, env=variables | proxy, stdout=sys.stderr)
     return cached(None)

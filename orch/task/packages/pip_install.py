@@ -86,6 +86,8 @@ def run_pip(wanted: Requirements, target: Path, arguments: Sequence[str], what: 
     if wanted.sources.hashed:  # a preinstalled package of the same version may have another hash
         options.append("--ignore-installed")
     variables = {**wanted.sources.referenced, **wanted.settings.added, "PIP_REPORT": str(report)}
+    if "cert" in wanted.settings.values:  # the CAs of the host's proxy must not replace those of a pip.conf
+        variables["PIP_CERT"] = wanted.settings.values["cert"]
     command = [*_pip(wanted.base, target), "install", *options]
     locations = wanted.sources.addresses + " ".join(os.environ.get(name, "") for name in SOURCE_VARIABLES).split()
     check_paths(locations, wanted.sources.root)

@@ -255,8 +255,8 @@ def test_the_nodes_ca_bundle_and_proxy_are_used(site: Site, tmp_path: Path) -> N
         trusted = {"SSL_CERT_FILE": str(own)}
         assert download(tmp_path / "a", f"{secure.url}/f", environment=trusted) == {"local/f": b"hello"}
     site.respond = lambda request: Reply(body=request.path.encode())
-    proxied = download(tmp_path / "b", "http://127.0.0.2:1/f", environment={"http_proxy": site.url})
-    assert proxied == {"local/f": b"http://127.0.0.2:1/f"}
+    proxied = download(tmp_path / "b", "http://files.invalid:1/f", environment={"http_proxy": site.url})
+    assert proxied == {"local/f": b"http://files.invalid:1/f"}
 
 
 @pytest.mark.parametrize(

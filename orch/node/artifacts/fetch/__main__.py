@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from orch.common.integrations import host_proxy
 from orch.model.spec.tasks.artifact_source import ArtifactPlan
 from orch.node.artifacts.fetch import git
 from orch.node.artifacts.fetch.checksum import check_sum
@@ -30,7 +31,7 @@ def main() -> None:
         report(
             result=str(_run(ArtifactPlan(**request["plan"]), Path(request["directory"]), Limits(*request["limits"])))
         )
-    except (FetchFailed, BadArchive) as error:
+    except (FetchFailed, BadArchive, host_proxy.InvalidProxy) as error:
         report(error=str(error))
     except OSError as error:
         report(error=f"{error.strerror or error}{f': {error.filename}' if error.filename else ''}")
@@ -44,19 +45,28 @@ def _run(plan: ArtifactPlan, directory: Path, limits: Limits) -> Path:
     if kind not in ("git", "s3", "gcs", "http", "https"):
         raise FetchFailed(f"orch cannot download from '{kind}' sources")
     headers = {name: ", ".join(values) for name, values in plan.headers.items()}
+    trusted = _take_authorities()
     if kind == "git":
         host_keys = git.known_hosts(os.environ)
         directory = enter(directory, limits.size)
         source = split_options(plan.url, git.OPTIONS)
         _reject_checksum(source)
-        made = git.clone(source, directory, headers=headers, insecure=plan.insecure, host_keys=host_keys)
+        made = git.clone(
+            source, directory, headers=headers, insecure=plan.insecure, host_keys=host_keys, authorities=trusted
+        )
     else:
         meter = Meter(limits.size)
-        web = Web(insecure=plan.insecure, meter=meter)
+        web = Web(insecure=plan.insecure, meter=meter, authorities=trusted)
         getter = _bucket_getter(kind, web, meter)
         directory = enter(directory, limits.size)
         made = _download(plan, headers, directory, web, getter, limits)
     return _select(made, plan).relative_to(directory)
+
+
+def _take_authorities() -> str:
+    """The host's CAs, if a variable adds some. No library gets the variable, since the sandbox hides its file."""
+    path = os.environ.pop(host_proxy.CA_VARIABLE, "")
+    return host_proxy.authorities({host_proxy.CA_VARIABLE: path}) if path else ""
 
 
 def _bucket_getter(kind: str, web: Web, meter: Meter) -> S3Getter | GCSGetter | None:

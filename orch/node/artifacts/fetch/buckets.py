@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio  # noqa: F401  obstore imports it on first use, which is inside the sandbox
 import os
 import re
-import urllib.request
 from collections.abc import Callable, Mapping
 from datetime import timedelta
 from pathlib import Path
@@ -17,6 +16,7 @@ from obstore.exceptions import BaseError, InvalidPathError, PermissionDeniedErro
 from obstore.store import GCSStore, S3Store
 
 from orch.common.integrations.buckets import Rejection
+from orch.common.integrations.host_proxy import HostProxy
 from orch.node.artifacts.fetch.source import FetchFailed, Meter
 from orch.node.artifacts.fetch.web import CHUNK, Transient, with_retries
 
@@ -25,7 +25,6 @@ RETRY: Final[Any] = {
     "retry_timeout": timedelta(hours=24),  # counted from the start of a request; it must cover a long download
     "backoff": {"init_backoff": timedelta(seconds=0.25), "max_backoff": timedelta(seconds=15), "base": 2},
 }
-NO_PROXY_LISTENS: Final = "http://127.0.0.1:0"
 _PATH: Final = re.compile(r'Path "(.{1,1024}?)" contain')
 
 Save = Callable[[str, Path], None]
@@ -40,20 +39,13 @@ def take_environment(prefix: str) -> dict[str, str]:
     return environment
 
 
-def trusted_certificates(environment: Mapping[str, str]) -> bytes:
-    """The CA bundle that SSL_CERT_FILE names, if any. Call it outside the sandbox."""
-    path = environment.get("SSL_CERT_FILE")
-    os.environ.pop("SSL_CERT_FILE", None)
-    return Path(path).read_bytes() if path else b""
-
-
 def client_options(
-    endpoint: str, headers: Mapping[str, str], *, insecure: bool, certificates: bytes, has_secret_headers: bool = False
+    endpoint: str, headers: Mapping[str, str], *, insecure: bool, certificates: str, has_secret_headers: bool = False
 ) -> Any:
     """HTTP settings for a store.
 
-    obstore follows redirects and removes only `Authorization` for another host. When other headers are secret, a proxy
-    that cannot exist blocks every host but the endpoint.
+    obstore follows redirects and removes only `Authorization` for another host. So a store whose other headers
+    are secret is confined to its endpoint.
     """
     options: dict[str, Any] = {
         "allow_invalid_certificates": insecure,
@@ -63,9 +55,7 @@ def client_options(
     }
     if certificates:
         options["root_certificate"] = certificates
-    if (headers or has_secret_headers) and not urllib.request.getproxies().get(urlsplit(endpoint).scheme):
-        options |= {"proxy_url": NO_PROXY_LISTENS, "proxy_excludes": urlsplit(endpoint).hostname}
-    return options
+    return options | HostProxy.of(os.environ).for_bucket(endpoint, is_confined=bool(headers) or has_secret_headers)
 
 
 def endpoint_of(url: str) -> str:

@@ -37,7 +37,6 @@ class GCSGetter:
         self._web = web
         self._meter = meter
         self._environment = buckets.take_environment("GOOGLE_")
-        self._certificates = buckets.trusted_certificates(self._environment)
         try:
             self._account = _read_account(self._environment.get(KEY_VARIABLE, ""))
         except OSError, ValueError, LookupError, TypeError:
@@ -59,7 +58,7 @@ class GCSGetter:
             Address("gs", bucket, endpoint),
             login,
             retries=buckets.RETRY,
-            http=buckets.client_options(endpoint, headers, insecure=insecure, certificates=self._certificates),
+            http=buckets.client_options(endpoint, headers, insecure=insecure, certificates=self._web.authorities),
         )
 
         def save_transcoded(name: str, target: Path) -> None:

@@ -35,8 +35,10 @@ def known_hosts(environment: Mapping[str, str]) -> bytes:
     return b"\n".join(Path(path).read_bytes() for path in paths if os.access(path, os.R_OK))
 
 
-def clone(source: Source, directory: Path, *, headers: Mapping[str, str], insecure: bool, host_keys: bytes) -> Path:
-    """Check out a branch, tag or commit with its submodules. Raises: FetchFailed."""
+def clone(
+    source: Source, directory: Path, *, headers: Mapping[str, str], insecure: bool, host_keys: bytes, authorities: str
+) -> Path:
+    """Check out a branch, tag or commit with its submodules. `authorities` replace git's CAs. Raises: FetchFailed."""
     ref, depth = source.options.get("ref", ""), source.options.get("depth", "")
     if ref.startswith("-"):
         raise FetchFailed("the option ref must name a branch, tag or commit, and cannot start with '-'")
@@ -53,6 +55,9 @@ def clone(source: Source, directory: Path, *, headers: Mapping[str, str], insecu
         **({"GIT_SSL_NO_VERIFY": "1"} if insecure else {}),
         **{name: value for name, value in os.environ.items() if name.lower().endswith("_proxy")},
     }
+    if authorities:
+        _write_private(directory / "authorities.pem", authorities)
+        environment["GIT_SSL_CAINFO"] = str(directory / "authorities.pem")
     url = _configure(source.url, headers, directory)
     target = directory / "repository"
 

@@ -39,7 +39,6 @@ class S3Getter:
         self._web = web
         self._meter = meter
         self._environment = buckets.take_environment("AWS_")
-        self._certificates = buckets.trusted_certificates(self._environment)
         self._tokens = {
             name: Path(path).read_text().strip() for name in TOKEN_FILES if (path := self._environment.get(name))
         }
@@ -63,7 +62,7 @@ class S3Getter:
             (lambda: first.pop() if first else provider()) if found else None,
             retries=buckets.RETRY,
             http=buckets.client_options(
-                endpoint, headers, insecure=insecure, certificates=self._certificates, has_secret_headers=has_token
+                endpoint, headers, insecure=insecure, certificates=self._web.authorities, has_secret_headers=has_token
             ),
         )
         key = key if virtual else key.partition("/")[2]

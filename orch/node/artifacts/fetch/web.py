@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import base64
+import os
 import re
 import socket
 import ssl
 import time
-import urllib.request
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import IO, Final, final
@@ -16,6 +16,7 @@ from urllib.parse import unquote, urljoin, urlsplit
 import urllib3
 from urllib3 import exceptions
 
+from orch.common.integrations.host_proxy import HostProxy, InvalidProxy
 from orch.common.platform.jitter import JITTER
 from orch.common.platform.tls import client_context
 from orch.model.util.backoff import delay_after
@@ -69,23 +70,29 @@ def _origin(url: str) -> tuple[str, str, int]:
     return parts.scheme, parts.hostname or "", parts.port or (443 if parts.scheme == "https" else 80)
 
 
-def _split_login(url: str, header: str) -> tuple[str, dict[str, str]]:
+def _split_login(url: str) -> tuple[str, dict[str, str]]:
     """The URL without `user:password@`, and that login as a basic authentication header."""
     parts = urlsplit(url)
     login, at, host = parts.netloc.rpartition("@")
     if not at:
         return url, {}
     pair = f"{unquote(parts.username or '')}:{unquote(login.partition(':')[2])}"
-    return parts._replace(netloc=host).geturl(), {header: f"Basic {base64.b64encode(pair.encode()).decode()}"}
+    return parts._replace(netloc=host).geturl(), {"Authorization": f"Basic {base64.b64encode(pair.encode()).decode()}"}
 
 
 @final
 class Web:
-    """An HTTP client. Create it outside the sandbox, because it loads the host's CA certificates."""
+    """An HTTP client. Create it outside the sandbox, because it loads the host's CA certificates.
 
-    def __init__(self, *, insecure: bool, meter: Meter) -> None:
+    `authorities` are further CAs, as PEM.
+    """
+
+    def __init__(self, *, insecure: bool, meter: Meter, authorities: str = "") -> None:
+        self.authorities = authorities
         self._meter = meter
         self._context = client_context(verifies=not insecure)
+        if authorities:
+            self._context.load_verify_locations(cadata=authorities)
         if insecure:
             urllib3.disable_warnings(exceptions.InsecureRequestWarning)
         self._direct = urllib3.PoolManager(ssl_context=self._context)
@@ -154,7 +161,7 @@ class Web:
     ) -> urllib3.BaseHTTPResponse:
         """A successful response whose body is unread. Only GET requests follow redirects."""
         for _ in range(MAX_REDIRECTS + 1):
-            url, login = _split_login(url, "Authorization")
+            url, login = _split_login(url)
             headers = {**login, **headers}
             response = self._send(method, url, headers, body, probe)
             if 200 <= response.status < 300:
@@ -175,10 +182,8 @@ class Web:
             raise FetchFailed(f"orch cannot download from '{parts.scheme}' sources")
         try:
             pool = self._direct
-            proxy = urllib.request.getproxies().get(parts.scheme)
-            if proxy and not probe and not urllib.request.proxy_bypass(parts.netloc):
-                proxy, login = _split_login(proxy if "://" in proxy else f"http://{proxy}", "Proxy-Authorization")
-                pool = urllib3.ProxyManager(proxy, proxy_headers=login, ssl_context=self._context)
+            if not probe and (proxy := HostProxy.of(os.environ).for_url(url)):
+                pool = urllib3.ProxyManager(proxy.address, proxy_headers=proxy.headers, ssl_context=self._context)
             return pool.urlopen(
                 method, url, body=body, headers=headers, timeout=probe or TIMEOUT,
                 retries=False, redirect=False, preload_content=False, decode_content=False,
@@ -221,6 +226,8 @@ def _failure(error: BaseException) -> FetchFailed:
             return Transient(f"cannot connect: {str(getattr(cause, 'strerror', None) or 'no route').lower()}")
         case exceptions.TimeoutError():
             return Transient("the server did not respond in time")
+        case InvalidProxy():
+            return FetchFailed(str(error))
         case ValueError():
             return FetchFailed("the source URL or a header is invalid")
     return Transient("the server closed the connection")

@@ -20,6 +20,7 @@ from orch.common.integrations.buckets import Address, Login, Rejection, ServiceA
 from orch.sdk.launch.imports.copier import MIB, Copier
 from orch.sdk.launch.imports.listing import ImportFailed, Listed, find_objects, invalid_key, plan_files
 from orch.sdk.launch.imports.progress import Progress
+from orch.task.proxy_access import through_host
 
 if TYPE_CHECKING:
     from obstore.store import ObjectStore, RetryConfig
@@ -169,7 +170,9 @@ def main() -> None:
             del os.environ[name]
     secrets = {name: os.environ[name] for name in (KEY_ID, SECRET_KEY, TOKEN, ACCOUNT) if name in os.environ}
     try:
-        copy_objects(Location(*json.loads(sys.argv[1])), secrets, Path())
+        with through_host() as proxy:
+            os.environ.update(proxy)
+            copy_objects(Location(*json.loads(sys.argv[1])), secrets, Path())
     except ImportFailed as error:
         sys.exit(f"{ERROR}{error}")
 

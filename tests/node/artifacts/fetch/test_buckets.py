@@ -68,14 +68,17 @@ def test_an_object_a_version_or_a_prefix(store: Site, tmp_path: Path) -> None:
         download(tmp_path / "d", f"{base}/nothing?{KEYS}")
 
 
-def test_without_credentials_requests_are_unsigned_and_nothing_else_is_contacted(store: Site, tmp_path: Path) -> None:
+def test_without_credentials_requests_are_unsigned_and_nothing_else_is_contacted(tmp_path: Path) -> None:
     """All traffic goes through a proxy of the test, so a request to a metadata service would show up there."""
     with serve(tmp_path / "proxy", bucket) as proxy:
         environment = {"http_proxy": proxy.url, "https_proxy": proxy.url}
         environment |= {"AWS_CONTAINER_CREDENTIALS_FULL_URI": proxy.url, "AWS_METADATA_ENDPOINT": proxy.url}
-        for name, source in (("s3", f"s3::{store.url}/b/set"), ("gcs", f"gcs::{store.url}/storage/v1/b/set")):
+        for name, source in (
+            ("s3", "s3::http://store.invalid/b/set"),
+            ("gcs", "gcs::http://store.invalid/storage/v1/b/set"),
+        ):
             assert download(tmp_path / name, source, environment=environment) == SET
-        assert {urlsplit(request.path).netloc for request in proxy.requests} == {urlsplit(store.url).netloc}
+        assert {urlsplit(request.path).netloc for request in proxy.requests} == {"store.invalid"}
         assert logins(proxy) == {""}
 
 
