@@ -45,6 +45,7 @@ from orch.node.health.services import CONSUL_ATTRIBUTES, stands_in
 from orch.node.host.host_cores import host_cores
 from orch.node.networking.host_networks import addresses_of
 from orch.node.networking.network import network_facts
+from orch.node.processes import cgroups
 from orch.node.tasks.task_secrets import ATTRIBUTES as SECRETS
 
 PROBE_TIMEOUT: Final = 20.0
@@ -96,7 +97,7 @@ def describe_node(shared: Shared, node_id: str, secret_id: str, host: Host, meta
         http_addr=config.http_addr,
         tls_enabled=config.has_tls,
         links=_links(attributes),
-        cgroup_parent="orch" if LINUX else "",
+        cgroup_parent=cgroups.PARENT if LINUX else "",
         attributes=attributes,
         meta=meta,
         drivers=drivers,

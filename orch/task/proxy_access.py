@@ -127,8 +127,10 @@ def serving(listener: socket.socket, handle: Callable[[StreamReader, StreamWrite
         try:
             with suppress(OSError, EOFError, asyncio.LimitOverrunError, asyncio.CancelledError):
                 await handle(reader, writer)
+                writer.close()
+                await writer.wait_closed()
         finally:
-            writer.close()
+            writer.transport.abort()  # the end of the context does not wait for a peer that reads nothing
 
     async def serve() -> None:
         server = await asyncio.start_server(handle_and_close, sock=listener)

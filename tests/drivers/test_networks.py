@@ -63,12 +63,12 @@ def test_each_extra_host_becomes_an_address_or_fails_the_start(tmp_path: Path) -
 def test_only_a_dns_block_makes_a_name_file_read_only() -> None:
     for config, dns, expected in (
         ({}, None, []),
-        ({}, DNSConfig(servers=("127.0.0.1",)), ["/r:/etc/resolv.conf:ro"]),
+        ({}, DNSConfig(servers=("127.0.0.1",)), ["/r:/etc/resolv.conf:ro,z"]),
         ({"readonly_rootfs": True}, None, []),
     ):
         task = container(config, NetworkSpec(hosts_file="/h", resolv_file="/r", dns=dns))
         binds = container_mounts(task, ContainerPolicy.of({}, "docker"))["Binds"]
-        assert [bind for bind in binds if bind.endswith(":ro")] == expected
+        assert [bind for bind in binds if ":ro" in bind] == expected
 
 
 @pytest.mark.slow

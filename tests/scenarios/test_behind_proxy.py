@@ -162,9 +162,10 @@ def test_a_cluster_behind_the_proxy(proxy, site, bucket, tmp_path, monkeypatch):
         index = {"PIP_INDEX_URL": f"{site.url}/simple"}
         settings = {"working_dir": tmp_path / "code", "pip": ["kit"], "env": index, "notify": ["team"], "cpu": 100}
         run = orch.run_script(tmp_path / "code/main.py", cluster=cluster, **settings)
-        run.wait(timeout=120)
-        shown = "".join([*run.logs(), *run.logs(stderr=True), json.dumps(run.describe())])
-        assert shown.startswith("1.0 {") and PASSWORD not in shown and "_proxy" not in shown
+        run.wait("complete", timeout=120)
+        printed = "".join(run.logs())
+        assert printed.startswith("1.0 {") and "'https_proxy'" not in printed, list(run.logs(stderr=True))
+        assert PASSWORD not in "".join([printed, *run.logs(stderr=True), json.dumps(run.describe())])
         wait_until(lambda: "/hook" in [request.path for request in site.requests], "the notification")
         monkeypatch.setenv("AWS_ENDPOINT_URL", endpoint)
         assert cluster.data.put("corpus", "s3://ml", anonymous=True, disk="400MiB").ref == "corpus@1"

@@ -50,7 +50,16 @@ class PullProgress(TypedDict, total=False):
     id: str
     status: str
     progressDetail: dict[str, int]
+    errorDetail: dict[str, object]
     error: str
+    """Deprecated since API 1.48, but older daemons may send only this."""
+
+
+def failure_in(message: PullProgress) -> str:
+    """The reason if this message of a pull or a load reports a failure; otherwise empty."""
+    if "errorDetail" not in message and "error" not in message:
+        return ""
+    return str((message.get("errorDetail") or {}).get("message") or message.get("error") or "the daemon gave no reason")
 
 
 class NetworkSettings(TypedDict, total=False):

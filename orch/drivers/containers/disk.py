@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import logging
 import os
+import tomllib
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, final
@@ -21,6 +22,10 @@ from orch.node.watchers.disk.gc import measure_disk
 log: Final = logging.getLogger("orch.drivers")
 
 TASK_LABEL: Final = "com.orch.task"
+CONTAINERD_STORE: Final = ["driver-type", "io.containerd.snapshotter.v1"]
+CONTAINERD_SOCKET: Final = "/run/containerd/containerd.sock"
+CONTAINERD_CONFIG: Final = Path("/etc/containerd/config.toml")
+CONTAINERD_ROOT: Final = "/var/lib/containerd"
 
 
 @final
@@ -98,6 +103,33 @@ class ContainerDisk:
 
 
 def open_disk(client: Any, address: str, images: Images, data_dir: Path) -> ContainerDisk | None:
-    """None if the daemon's files are on another host or in a virtual machine. Raises: RequestException."""
-    root = client.info().get("DockerRootDir") if address.startswith("unix://") else None
-    return ContainerDisk(client, images, Path(root), data_dir) if root and os.access(root, os.F_OK) else None
+    """None if the daemon's files are on another host, in a VM or at an unknown place. Raises: RequestException."""
+    info = client.info() if address.startswith("unix://") else {}
+    root = image_directory(info, _containerd_config)
+    is_here = all(path and os.access(path, os.F_OK) for path in (info.get("DockerRootDir"), root))
+    return ContainerDisk(client, images, Path(root), data_dir) if is_here else None
+
+
+def image_directory(info: Mapping[str, Any], containerd_config: Callable[[], str]) -> str:
+    """Where the daemon with this `info` keeps images and writable layers; empty if that is unknown.
+
+    With the containerd image store, the default since Docker 29, the system's containerd has them, whatever `data-root`
+    says. No API of Docker names that directory.
+    """
+    socket = (info.get("Containerd") or {}).get("Address") or CONTAINERD_SOCKET
+    is_own_containerd = "docker/containerd/" in socket  # dockerd has started it, with a directory below `data-root`
+    if is_own_containerd or CONTAINERD_STORE not in (info.get("DriverStatus") or ()):
+        return str(info.get("DockerRootDir") or "")
+    if socket.removeprefix("/var") != CONTAINERD_SOCKET:
+        return ""
+    try:
+        return str(tomllib.loads(containerd_config()).get("root") or CONTAINERD_ROOT)
+    except OSError, ValueError:
+        return ""
+
+
+def _containerd_config() -> str:
+    try:
+        return CONTAINERD_CONFIG.read_text("utf-8")
+    except FileNotFoundError:
+        return ""

@@ -12,6 +12,7 @@ import threading
 import time
 import urllib.parse
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from typing import Final, final
 
 from orch.drivers.containers.api import PullProgress
@@ -27,6 +28,7 @@ IDLE_SECONDS: Final = 300.0
 
 def download(
     address: str,
+    api_version: str,
     repository: str,
     tag: str,
     header: str,
@@ -36,7 +38,7 @@ def download(
     idle_seconds: float = 0,
     tls: Sequence[str] = (),
 ) -> Iterator[PullProgress]:
-    """The daemon's progress messages during a pull; a message with `error` reports a failure.
+    """The daemon's progress messages during a pull; `failure_in` finds a failure among them.
 
     `seconds` limits the whole pull, and `idle_seconds` the time without progress. 0 means that the limit is not set.
 
@@ -44,20 +46,29 @@ def download(
     """
     query = urllib.parse.urlencode({"fromImage": repository, "tag": tag})
     with connect_daemon(address, tls) as connection:
-        request = f"POST /images/create?{query} HTTP/1.0\r\nHost: d\r\n{header}Content-Length: 0\r\n\r\n"
+        request = f"POST /v{api_version}/images/create?{query} HTTP/1.0\r\nHost: d\r\n{header}Content-Length: 0\r\n\r\n"
         connection.sendall(request.encode())
         limits = _Limits(seconds, idle_seconds)
         lines = _lines(connection, limits, cancellation)
         status = next(lines, b"")
         if not status:
             raise ConnectionError("the daemon closed the connection")
-        has_failed = int(status.split()[1]) >= 400
         while next(lines, b"").strip():
             continue  # skip the remaining headers
+        if (code := int(status.split()[1])) >= 300:
+            yield {"errorDetail": {"message": _reason(code, b"\n".join(lines))}}
+            return
         for line in filter(bytes.strip, lines):
             message = json.loads(line)
-            yield {"error": message.get("message", "")} if has_failed else message
+            yield message
             limits.note(message)  # the caller may have taken long, to free disk space
+
+
+def _reason(status: int, body: bytes) -> str:
+    with suppress(ValueError, LookupError, TypeError):
+        if message := json.loads(body)["message"]:
+            return str(message)
+    return f"the daemon responded with status {status} {body.decode(errors='replace')[:200]}".strip()
 
 
 @final

@@ -19,7 +19,7 @@ import requests
 from docker.credentials.errors import StoreError
 from docker.errors import APIError, DockerException, ImageNotFound, NotFound
 
-from orch.drivers.containers.api import PullProgress
+from orch.drivers.containers.api import PullProgress, failure_in
 from orch.drivers.containers.download import POLL_INTERVAL, check, download
 from orch.drivers.containers.image_access import ImageAccess, Requester
 from orch.drivers.containers.image_archive import BadArchive, retagged
@@ -291,8 +291,8 @@ class Images:
         try:
             with open(files.open_regular(in_local if files.is_file(in_local) else task_dir / path), "rb") as archive:
                 for step in self._client.load_image(parts()) or ():
-                    if "error" in step:
-                        raise DriverError(f"cannot load the image archive {path}: {step['error']}")
+                    if reason := failure_in(step):
+                        raise DriverError(f"cannot load the image archive {path}: {reason}")
                     output += step.get("stream", "")
         except BadArchive as error:
             raise DriverError(f"cannot load the image archive {path}: {error}") from None
@@ -351,9 +351,10 @@ class Images:
         """Returns an error message, or ""."""
         repository, tag = split_image(name)
         try:
-            for step in self._download(repository, tag, header, seconds=seconds, cancellation=cancellation):
-                if "error" in step:
-                    return str(step["error"])
+            version = self._client.api_version
+            for step in self._download(version, repository, tag, header, seconds=seconds, cancellation=cancellation):
+                if reason := failure_in(step):
+                    return reason
                 progress.note(step)
             if "@" in name and self._id_of(name) in self._access.private_ids():
                 self._ask_registry(name, header)

@@ -33,18 +33,22 @@ PIP_CONFIG: Final = Path("/etc/pip.conf")
 
 def container_mounts(task: TaskConfig, policy: ContainerPolicy) -> dict[str, object]:
     """The task's directories, the group's volumes, and the `volumes`, `mount` and `tmpfs` keys. Raises: DriverError."""
-    config, label = config_of(task, ContainerConfig), policy.selinux_label
+    config = config_of(task, ContainerConfig)
     if config.get("volume_driver") and not policy.allows_host_volumes:
         raise DriverError(policy.volumes_disabled(f'use volume driver "{config["volume_driver"]}"'))
     binds = [
-        _bind(task.alloc_dir, "/alloc", label),
-        _bind(f"{task.task_dir}/local", "/local", label),
-        _bind(f"{task.task_dir}/secrets", "/secrets", label),
+        _bind(source, target, selinux_label(source, task, policy))
+        for source, target in (
+            (task.alloc_dir, "/alloc"),
+            (f"{task.task_dir}/local", "/local"),
+            (f"{task.task_dir}/secrets", "/secrets"),
+        )
     ]
     for mount in task.mounts:
         propagation = PROPAGATION.get(mount.propagation, "rprivate")
         access = "ro" if mount.read_only else "rw"
-        binds.append(_bind(mount.host_path, mount.task_path, access, propagation, mount.selinux_label or label))
+        label = mount.selinux_label or policy.selinux_label
+        binds.append(_bind(mount.host_path, mount.task_path, access, propagation, label))
     binds += [_volume(text, task, policy) for text in config.get("volumes", ())]
     blocks = [_mount(block, task, policy) for block in (*config.get("mount", ()), *config.get("mounts", ()))]
     taken = {posixpath.normpath(path) for path in (*(_fields(b)[1] for b in binds), *(b["Target"] for b in blocks))}
@@ -55,7 +59,7 @@ def container_mounts(task: TaskConfig, policy: ContainerPolicy) -> dict[str, obj
         (network.resolv_file, "/etc/resolv.conf", "ro" if network.dns else ""),
     ):
         if source and (target not in taken or target == LOGS):
-            binds.append(_bind(source, target, access, label))
+            binds.append(_bind(source, target, access, selinux_label(source, task, policy)))
     # Isolated tasks can read this file too, unless its mode keeps it from them. A label would change the host's file.
     if task.env.get(HAS_PACKAGES) and PIP_CONFIG.is_file() and PIP_CONFIG.stat().st_mode & stat.S_IROTH:
         binds.append(_bind(str(PIP_CONFIG), HOST_PIP_CONFIG, "ro"))
@@ -66,6 +70,17 @@ def container_mounts(task: TaskConfig, policy: ContainerPolicy) -> dict[str, obj
         "Tmpfs": dict(text.partition(":")[::2] for text in config.get("tmpfs", ())),
     }
     return {name: value for name, value in options.items() if value}
+
+
+def selinux_label(source: str, task: TaskConfig, policy: ContainerPolicy) -> str:
+    """The option that relabels a mount's source. A daemon without SELinux ignores the option.
+
+    SELinux keeps a container from unlabelled files. The allocation's files get the label that its tasks can share. A
+    label on the host's other files could lock out their users, so only an operator asks for that.
+    """
+    is_name_file = source in (task.network.hosts_file, task.network.resolv_file)
+    is_own = is_name_file or Path(source).is_relative_to(Path(task.alloc_dir).parent)
+    return policy.selinux_label or ("z" if LINUX and is_own else "")
 
 
 def _fields(bind: str, limit: int = -1) -> list[str]:
@@ -92,8 +107,9 @@ def _volume(text: str, task: TaskConfig, policy: ContainerPolicy) -> str:
         if option not in SAFE_OPTIONS and not policy.allows_host_volumes:
             raise DriverError(policy.volumes_disabled(f'use the mount option "{option}"'))
     is_named = task.config.get("volume_driver") and "/" not in source and source not in (".", "..")
-    label = "" if {"z", "Z"}.intersection(options) else policy.selinux_label
-    return _bind(source if is_named else _host_path(source, task, policy), target, *options, label)
+    source = source if is_named else _host_path(source, task, policy)
+    label = "" if {"z", "Z"}.intersection(options) else selinux_label(source, task, policy)
+    return _bind(source, target, *options, label)
 
 
 def _host_path(path: str, task: TaskConfig, policy: ContainerPolicy) -> str:

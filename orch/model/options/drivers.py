@@ -89,7 +89,7 @@ SELINUX_LABEL = Option(
     "docker.volumes.selinuxlabel",
     matching("[zZ]?", "z or Z"),
     "",
-    "SELinux label for the bind mounts of containers: `z` or `Z`",
+    "SELinux label for all bind mounts of containers: `z` or `Z`. By default only the allocation's own files get `z`",
 )
 PRIVILEGED = switch(
     "docker.privileged.enabled",

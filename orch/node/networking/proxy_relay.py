@@ -86,6 +86,14 @@ class ProxyRelay:
             return
         self._connections += 1
         try:
+            await self._respond(reader, writer)
+            writer.close()
+            await writer.wait_closed()  # a response that the task does not read still counts as a connection
+        finally:
+            self._connections -= 1
+
+    async def _respond(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        try:
             head = await asyncio.wait_for(reader.readuntil(END), CONNECT_SECONDS)
             if head == DESCRIBE:
                 writer.write(json.dumps(self._description()).encode())
@@ -93,12 +101,6 @@ class ProxyRelay:
                 await self._pass_on(*request_for_proxy(head, self._host), reader, writer)
         except Refused as refusal:
             writer.write(_without_body(f"HTTP/1.1 {refusal}".encode(), []))
-        finally:
-            writer.close()
-            try:
-                await writer.wait_closed()  # a response that the task does not read keeps its connection
-            finally:
-                self._connections -= 1
 
     def _description(self) -> Description:
         host = self._host

@@ -1,6 +1,7 @@
 """One cgroup for each task, so that all of its processes can be counted, limited and killed.
 
 Task cgroups are `orch/<task id>`, outside the agent's own cgroup: stopping the agent's service must not kill tasks.
+In a container or a delegated unit, `orch` is below the cgroup of that container or unit (`cgroup_owner.py`).
 With cgroup v1 a task has one such directory in the hierarchy of each controller. On other systems than Linux
 there are no controllers, and these functions do nothing.
 """
@@ -17,10 +18,12 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from orch.common.platform import LINUX, processes
+from orch.node.processes.cgroup_owner import find_owned_cgroup
 from orch.node.supervisor.kill import read_control, write_control
 
 ROOT: Final = Path("/sys/fs/cgroup")
-PARENT: Final = "orch"
+PARENT: Final = f"{find_owned_cgroup(ROOT)}/orch".removeprefix("/")
+"""Of the tasks' cgroups, from the top of a hierarchy."""
 CONTAINER_PARENT: Final = "orch.slice"
 """Of containers whose cgroups systemd manages, on cgroup v2."""
 REMOVE_TIMEOUT: Final = 2.0
@@ -30,7 +33,7 @@ SUPERVISORS: Final = "supervisors"
 """The cgroup of the zygote and the supervisors."""
 MOUNTS: Final = Path("/proc/self/mounts")
 INIT: Final = "init"
-"""The leaf that takes the processes of a cgroup namespace's root."""
+"""The leaf that takes the processes of the cgroup above `PARENT`."""
 CONTROLLERS: Final = ("pids", "memory", "cpu", "cpuset")
 MIN_SHARES, MAX_SHARES = 2, 262_144
 _preparing: Final = threading.Lock()
@@ -93,7 +96,7 @@ def process_ids(root: Path = ROOT) -> tuple[int, int]:
         return 0, 0
     threads = _read("/proc/loadavg").partition("/")[2].partition(" ")[0]
     pools = [(int(threads or 0), _host_limit())]
-    for group in (_pids_tree(root), f"{_pids_tree(root)}/{PARENT}"):
+    for group in (_owned(_pids_tree(root)), f"{_pids_tree(root)}/{PARENT}"):
         if (limit := _read(f"{group}/pids.max")).isdecimal():
             pools.append((int(_read(f"{group}/pids.current") or 0), int(limit)))
     return min(pools, key=lambda pool: pool[1] - pool[0])
@@ -111,6 +114,16 @@ def members(name: str, root: Path = ROOT) -> list[str]:
 
 def _pids_tree(root: Path) -> str:
     return str(root) if version(root) == "v2" else f"{root}/pids"
+
+
+def _owned(tree: Path | str) -> Path:
+    """The cgroup above `PARENT` in a hierarchy. The node changes nothing further up."""
+    return Path(tree, PARENT).parent
+
+
+def _tree_of(group: str) -> str:
+    """The hierarchy of a task's cgroup."""
+    return group.rpartition(f"/{PARENT}/")[0]
 
 
 def controllers(root: Path = ROOT) -> frozenset[str]:
@@ -135,8 +148,8 @@ def _prepare_v2(root: Path) -> frozenset[str]:
         return frozenset()
     if not os.access(root / PARENT, os.W_OK):
         return frozenset()
-    if _vacate(root):
-        for group in (root, root / PARENT):
+    if _vacate(_owned(root)):
+        for group in (_owned(root), root / PARENT):
             for name in set(CONTROLLERS) - set(_read(f"{group}/cgroup.subtree_control").split()):
                 write_control(f"{group}/cgroup.subtree_control", f"+{name}")
     return frozenset(_read(f"{root}/{PARENT}/cgroup.subtree_control").split()).intersection(CONTROLLERS)
@@ -151,12 +164,12 @@ def _prepare_v1(tree: Path) -> bool:
         return False
     for name in ("cpuset.cpus", "cpuset.mems") if tree.name == "cpuset" else ():
         if not _read(f"{tree}/{PARENT}/{name}"):  # a new v1 cpuset is empty, and accepts no process
-            write_control(f"{tree}/{PARENT}/{name}", _read(f"{tree}/{name}"))
+            write_control(f"{tree}/{PARENT}/{name}", _read(f"{_owned(tree)}/{name}"))
     return os.access(tree / PARENT, os.W_OK)
 
 
 def _vacate(root: Path) -> bool:
-    """Move the processes of a cgroup namespace's root into a leaf; return whether controllers can be enabled.
+    """Move the processes of the owned cgroup into a leaf; return whether controllers can be enabled.
 
     Only the host's real root, which has no `cgroup.type`, may hold processes and enable controllers for its children.
     """
@@ -207,7 +220,7 @@ def _make_group(group: str, root: Path) -> None:
         if (root / "cgroup.controllers").exists():
             _prepare_v2(root)
         else:
-            _prepare_v1(Path(group).parents[1])
+            _prepare_v1(Path(_tree_of(group)))
         Path(group).mkdir()
 
 
@@ -285,7 +298,7 @@ def cpuset_group(name: str, root: Path = ROOT) -> str:
 
 def usable_cores(root: Path = ROOT) -> set[int]:
     """The cores that task cgroups can use."""
-    text = _read(f"{root}/cpuset.cpus.effective") or _read(f"{root}/cpuset/cpuset.cpus")
+    text = _read(f"{_owned(root)}/cpuset.cpus.effective") or _read(f"{_owned(root / 'cpuset')}/cpuset.cpus")
     ranges = [[int(end) for end in part.split("-")] for part in text.split(",") if part]
     cores = {core for ends in ranges for core in range(ends[0], ends[-1] + 1)}
     if sys.platform == "linux":
@@ -305,12 +318,12 @@ def group_of(pid: int | str, controller: str, root: Path = ROOT) -> str:
 
 def home(root: Path = ROOT) -> str:
     """Where a supervisor returns to after it entered a task's cgroup to spawn the task there."""
-    return f"{root}/{PARENT}/{SUPERVISORS}" if version(root) == "v2" else f"{root}/pids"
+    return f"{root}/{PARENT}/{SUPERVISORS}" if version(root) == "v2" else str(_owned(root / "pids"))
 
 
 def homes(groups: tuple[str, ...], root: Path = ROOT) -> list[str]:
     """As `home`, for each directory that `create` returned."""
-    return [_home_in(group.rsplit("/", 2)[0], root) for group in groups]
+    return [_home_in(_tree_of(group), root) for group in groups]
 
 
 @cache
@@ -318,7 +331,7 @@ def _home_in(tree: str, root: Path) -> str:
     controller = Path(tree).name
     if version(root) == "v2" or controller == "pids":
         return home(root)
-    return group_of("self", controller, root) or tree
+    return group_of("self", controller, root) or str(_owned(tree))
 
 
 def leave_service(pid: int, root: Path = ROOT) -> None:

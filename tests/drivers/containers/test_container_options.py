@@ -87,8 +87,17 @@ def test_network_addresses_and_names_are_passed_to_the_daemon() -> None:
 
 def test_volumes_within_the_allocation_are_allowed() -> None:
     binds = request(volumes=["local/data:/data:ro"])["HostConfig"]["Binds"]
-    assert binds[:3] == ["/data/a1/alloc:/alloc", "/data/a1/main/local:/local", "/data/a1/main/secrets:/secrets"]
-    assert binds[3] == "/data/a1/main/local/data:/data:ro"
+    assert binds[:3] == ["/data/a1/alloc:/alloc:z", "/data/a1/main/local:/local:z", "/data/a1/main/secrets:/secrets:z"]
+    assert binds[3] == "/data/a1/main/local/data:/data:ro,z"
+
+
+def test_only_an_operator_has_the_hosts_files_relabelled() -> None:
+    def binds(label: str) -> list[str]:
+        policy = ContainerPolicy(allows_host_volumes=True, selinux_label=label)
+        return request(policy, volumes=["/srv:/srv", "local/a:/a:Z"])["HostConfig"]["Binds"]
+
+    assert binds("")[3:5] == ["/srv:/srv", "/data/a1/main/local/a:/a:Z"]
+    assert binds("Z")[2:4] == ["/data/a1/main/secrets:/secrets:Z", "/srv:/srv:Z"]
 
 
 def test_a_mistyped_key_gets_a_suggestion() -> None:

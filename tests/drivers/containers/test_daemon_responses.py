@@ -10,6 +10,7 @@ from docker.errors import APIError
 from orch.common.interfaces import TaskUsage
 from orch.drivers.containers import client, stats
 from orch.drivers.containers.cgroups import ignores_soft_limits, uses_host_systemd
+from orch.drivers.containers.disk import image_directory
 from orch.model.values import SECOND
 from orch.node.metering.usage import Meter
 from orch.node.processes import cgroups
@@ -45,6 +46,25 @@ def test_only_a_server_error_is_retried_and_no_proxy_is_used(monkeypatch, method
         finally:
             server.shutdown()
     assert (status, server.statuses) == (statuses[-1], [])
+
+
+SNAPSHOTTER = [["driver-type", "io.containerd.snapshotter.v1"]]
+SYSTEM = "/run/containerd/containerd.sock"
+
+
+@cases(
+    ("status", "socket", "config", "expected"),
+    a_graph_driver=([["Backing Filesystem", "extfs"]], SYSTEM, "", "/large/docker"),
+    podman=(None, None, "", "/large/docker"),
+    a_fresh_docker_29=(SNAPSHOTTER, SYSTEM, '#root = "/old"', "/var/lib/containerd"),
+    a_moved_containerd=(SNAPSHOTTER, f"/var{SYSTEM}", 'version = 2\nroot = "/large/c"', "/large/c"),
+    a_containerd_of_dockerd=(SNAPSHOTTER, "/var/run/docker/containerd/containerd.sock", "", "/large/docker"),
+    an_unknown_containerd=(SNAPSHOTTER, "/run/k3s/containerd/containerd.sock", "", ""),
+    a_broken_configuration=(SNAPSHOTTER, SYSTEM, "root =", ""),
+)
+def test_the_directory_of_images_with(status, socket, config, expected):
+    info = {"DockerRootDir": "/large/docker", "DriverStatus": status, "Containerd": socket and {"Address": socket}}
+    assert image_directory(info, lambda: config) == expected
 
 
 @cases("memory", cgroup_v1={"rss": 1, "cache": 2, "swap": 3}, cgroup_v2={"anon": 1, "file": 2, "swap": 3})

@@ -111,7 +111,7 @@ def test_a_pull_lasts_while_it_advances_unless_a_timeout_is_stated(tmp_path, mon
 
     def pull():
         address = f"unix://{tmp_path}/d.sock"
-        for _ in download.download(address, "app", "1", "", seconds=seconds, cancellation=threading.Event()):
+        for _ in download.download(address, "1.41", "app", "1", "", seconds=seconds, cancellation=threading.Event()):
             clock.now += 60
             clock.is_read.release()
 
@@ -124,6 +124,32 @@ def test_a_pull_lasts_while_it_advances_unless_a_timeout_is_stated(tmp_path, mon
             pull()
             assert clock.now == 600
         clock.is_read.release(10)
+
+
+@pytest.mark.parametrize(
+    ("response", "reason"),
+    [
+        (b'200 OK\r\n\r\n{"status": "Pulling"}\n{"errorDetail": {"message": "denied"}}\n', "denied"),
+        (b'200 OK\r\n\r\n{"error": "denied"}\n', "denied"),
+        (b'200 OK\r\n\r\n{"errorDetail": {"code": 1}}\n', "the daemon gave no reason"),
+        (b'404 Not Found\r\n\r\n{"message": "no such image"}\n', "no such image"),
+        (b"500 Error\r\n\r\n", "the daemon responded with status 500"),
+        (b'200 OK\r\n\r\n{"status": "Done"}\n', ""),
+    ],
+)
+def test_a_pull_names_its_api_version_and_finds_each_kind_of_failure(response, reason):
+    paths = []
+
+    class Daemon(BaseHTTPRequestHandler):
+        def do_POST(self):
+            paths.append(self.path)
+            self.wfile.write(b"HTTP/1.0 " + response)
+
+    with socketserver.TCPServer(("127.0.0.1", 0), Daemon) as daemon:
+        threading.Thread(target=daemon.handle_request, daemon=True).start()
+        images = Images(SimpleNamespace(api_version="1.52"), f"tcp://127.0.0.1:{daemon.server_address[1]}")
+        assert images._try_pull("app:1", "", 60, SimpleNamespace(note=id), threading.Event()) == reason
+    assert paths == ["/v1.52/images/create?fromImage=app&tag=1"]
 
 
 def test_unused_images_stay_while_the_disk_has_room_and_the_oldest_go_first():

@@ -6,6 +6,7 @@ import os
 import shutil
 import signal
 import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -62,6 +63,30 @@ def test_a_task_is_in_its_cgroup_from_its_first_instruction(root: Path, tmp_path
         supervisors.quit_zygote()
         supervisors.close()
         cgroups.remove(groups)
+
+
+IN_CONTAINER = """
+import pathlib, sys
+from orch.node.processes import cgroups
+from orch.node.processes.cgroup_owner import find_owned_cgroup
+root = pathlib.Path(sys.argv[1])
+cgroups.PARENT = f"{find_owned_cgroup(root)}/orch".removeprefix("/")
+groups = cgroups.create("task", root=root)
+print(*groups, *cgroups.homes(groups, root), cgroups.group_of("self", "pids", root), *cgroups.find("task", root))
+"""
+
+
+def test_in_a_container_that_sees_the_hosts_tree_tasks_stay_in_the_container(root: Path) -> None:
+    is_v2 = cgroups.version(root) == "v2"
+    container = (root if is_v2 else root / "pids") / f"docker-{os.urandom(32).hex()}.scope"
+    container.mkdir()
+    enter = f'echo $$ > {container}/cgroup.procs && exec unshare --pid --fork --mount-proc "$@"'
+    try:
+        shown = subprocess.check_output(["sh", "-c", enter, "sh", sys.executable, "-c", IN_CONTAINER, root], text=True)
+    finally:
+        cgroups.remove(tuple(directory for directory, _, _ in os.walk(container, topdown=False)))
+    places = ("orch/task", "orch/supervisors", "init", "orch/task") if is_v2 else ("orch/task", "", "", "orch/task")
+    assert shown.split() == [str(container / place) for place in places]
 
 
 def test_a_daemonized_child_is_killed_with_its_task(root: Path, tmp_path: Path) -> None:
