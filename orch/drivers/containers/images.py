@@ -291,8 +291,8 @@ class Images:
         try:
             with open(files.open_regular(in_local if files.is_file(in_local) else task_dir / path), "rb") as archive:
                 for step in self._client.load_image(parts()) or ():
-                    if reason := failure_in(step):
-                        raise DriverError(f"cannot load the image archive {path}: {reason}")
+                    if failure := failure_in(step):
+                        raise DriverError(f"cannot load the image archive {path}: {failure}")
                     output += step.get("stream", "")
         except BadArchive as error:
             raise DriverError(f"cannot load the image archive {path}: {error}") from None
