@@ -409,7 +409,8 @@ class NodeRuntime:
 
     def files(self, alloc_id: str) -> AllocFiles:
         """Read access to the allocation directory. Raises: NotFound."""
-        return AllocFiles(self.runner(alloc_id).folders.root)
+        runner = self.runner(alloc_id)
+        return AllocFiles(runner.folders.root, runner.tasks)
 
     def logs(
         self,

@@ -24,8 +24,9 @@ class TaskCaches:
 
     def trim(self, now: float) -> tuple[NodeCache, ...]:
         packages = self._caches.trim(now) if self._caches else ()
-        inputs = self._runtime.inputs
-        return (*packages, *self._runtime.uploads.report(), *inputs.trim(now), *inputs.mounted())
+        inputs, uploads = self._runtime.inputs, self._runtime.uploads
+        uploads.tree_bytes = inputs.limit_uploads(uploads.tree_budget)
+        return (*packages, *uploads.report(), *inputs.trim(now), *inputs.mounted())
 
     def follow(self, orders: CacheOrders) -> None:
         self._runtime.uploads.retire(orders.retire)

@@ -34,6 +34,7 @@ class Status(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 Listing: TypeAlias = Mapping[bytes, Status]
+Watched: TypeAlias = Mapping[bytes, tuple[bytes, Status]]
 
 
 class Paths(NamedTuple):
@@ -62,7 +63,7 @@ class Baseline(msgspec.Struct, frozen=True, kw_only=True):
     """The uploaded paths outside the checkpoint and outputs."""
     recyclable: tuple[tuple[Entry, Status], ...] = ()
     """The uploaded files that the node's cache takes back if the task leaves them unchanged."""
-    watched: Mapping[bytes, tuple[bytes, Status]] = {}
+    watched: Watched = {}
     """The digest and the status of those `other_uploads` whose change would be a result."""
     edited: tuple[Entry, ...] = ()
     """The undeclared files that earlier attempts have stored."""

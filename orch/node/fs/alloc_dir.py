@@ -20,6 +20,7 @@ from typing import Final, final
 from orch.common.platform import handles, users
 from orch.node.fs import mounts
 from orch.node.fs.confined import Confined, EscapesDirectory
+from orch.node.fs.task_overlay import TaskOverlay
 
 OPEN: Final = 0o777
 PRIVATE: Final = 0o700
@@ -103,7 +104,10 @@ class AllocDir:
     def destroy(self) -> None:
         """Remove the allocation directory. A volume that is still mounted inside keeps its data."""
         with contextlib.suppress(FileNotFoundError):  # removed concurrently
-            self.forget_secrets(os.listdir(self.root))  # noqa: PTH208
+            names = os.listdir(self.root)  # noqa: PTH208
+            for name in names:
+                TaskOverlay(self.root / name).remove()
+            self.forget_secrets(names)
         Confined(self.root.parent).remove(self.root.name)
 
 

@@ -138,9 +138,15 @@ def _add_up(directory: str, max_files: int, steps: list[int], linked: set[int]) 
     return Use(total, count, apparent, is_partial)
 
 
-def deleted_bytes(pids: Iterable[str], directory: Path) -> int:
-    """The files on a directory's disk that have no name, and that these Linux processes keep open."""
-    device = directory.stat().st_dev
+def deleted_bytes(pids: Iterable[str], directory: Path, overlays: Iterable[Path] = ()) -> int:
+    """The files on a directory's disk that have no name, and that these Linux processes keep open.
+
+    `overlays` may be mounts whose upper layers are on that disk. Each is a device of its own.
+    """
+    devices = {directory.stat().st_dev}
+    for overlay in overlays:
+        with suppress(OSError):
+            devices.add(overlay.stat().st_dev)
     sizes = {}
     for pid in pids:
         with suppress(OSError):
@@ -149,6 +155,6 @@ def deleted_bytes(pids: Iterable[str], directory: Path) -> int:
                     # The name is checked first, because `stat` hangs on a network file system that is down.
                     if str(descriptor.readlink()).endswith(" (deleted)"):
                         status = descriptor.stat()
-                        if status.st_dev == device and not status.st_nlink:
+                        if status.st_dev in devices and not status.st_nlink:
                             sizes[status.st_ino] = getattr(status, "st_blocks", 0) * 512
     return sum(sizes.values())

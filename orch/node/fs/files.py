@@ -5,7 +5,7 @@ from __future__ import annotations
 import mimetypes
 import os
 import stat
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from datetime import UTC, datetime
 from pathlib import Path
@@ -16,12 +16,12 @@ from orch.model.errors import NotFound, OrchError, UserError
 from orch.model.record import Record
 from orch.node.fs.confined import Confined, Opened
 from orch.node.fs.confined import EscapesDirectory as EscapesDirectory
+from orch.node.fs.task_overlay import SECRET_DIRECTORIES, TaskOverlay, is_whiteout
 
 SNIFFED: Final = 512
 READ_SIZE: Final = 256 * 1024
 SHARED: Final = 0o644
 """Mode of the secrets of a task with its own root: its user is unknown, and its directory is closed to others."""
-SECRET_DIRECTORIES: Final = ("secrets", "private")
 _TEXT_CONTROLS: Final = frozenset(b"\t\n\x0c\r\x1b")
 
 
@@ -38,10 +38,11 @@ class FileInfo(Record):
 
 @final
 class AllocFiles:
-    """Files of one allocation, by paths relative to the allocation directory."""
+    """Files of one allocation, by paths relative to the allocation directory. The `tasks` may have overlays."""
 
-    def __init__(self, root: Path) -> None:
+    def __init__(self, root: Path, tasks: Collection[str] = ()) -> None:
         self._root = root.resolve()
+        self._tasks = tasks
 
     def list(self, path: str = "/") -> list[FileInfo]:
         """The entries of a directory, sorted by name."""
@@ -52,7 +53,9 @@ class AllocFiles:
             directory = opened.handle
             for name in sorted(directory.names()):
                 with suppress(FileNotFoundError):  # tasks remove files during the listing
-                    found.append(_describe(name, os.lstat(directory.at(name), dir_fd=directory.fd)))
+                    status = os.lstat(directory.at(name), dir_fd=directory.fd)
+                    if not is_whiteout(status):
+                        found.append(_describe(name, status))
             return found
 
     def stat(self, path: str) -> FileInfo:
@@ -103,12 +106,20 @@ class AllocFiles:
         full = os.path.normpath(self._full(path))
         with ExitStack() as stack:
             try:
-                opened = stack.enter_context(Confined(self._root).open(full))
+                opened = self._open(full, stack)
             except FileNotFoundError:
                 raise NotFound(f"{verb} {full}: no such file or directory") from None
             except OSError as error:
                 raise OrchError(f"{verb} {full}: {os.strerror(error.errno or 0).lower()}") from None
             yield opened
+
+    def _open(self, full: str, stack: ExitStack) -> Opened:
+        task, _, path = full.removeprefix(f"{self._root}/").partition("/")
+        if task in self._tasks and (view := stack.enter_context(TaskOverlay(self._root / task).reading())):
+            with suppress(EscapesDirectory):  # a link may lead to the rest of the allocation
+                opened = stack.enter_context(view.open(path))
+                return opened._replace(parts=(task, *opened.parts))
+        return stack.enter_context(Confined(self._root).open(full))
 
 
 def _describe(name: str, found: os.stat_result, content_type: str = "") -> FileInfo:

@@ -9,7 +9,8 @@ import os
 import re
 import stat
 import sys
-from functools import cache
+from collections.abc import Mapping, Sequence
+from functools import cache, partial
 from pathlib import Path
 from typing import Final
 
@@ -64,6 +65,12 @@ def pin(source: handles.Handle, target: Path) -> None:
         target.touch()
     _mount(f"/proc/self/fd/{source.fd}".encode(), bytes(target), MS_BIND | MS_REC)
     _mount(None, bytes(target), MS_PRIVATE | MS_REC)
+
+
+def pin_alone(source: Path, target: Path) -> None:
+    """Show a directory at another, without the present and future mounts on and below `source`. Raises: OSError."""
+    _mount(bytes(source), bytes(target), MS_BIND)
+    _mount(None, bytes(target), MS_PRIVATE)
 
 
 def pin_read_only(source: str, target: Path) -> None:
@@ -123,16 +130,38 @@ def mount_memory(target: Path) -> None:
 
 def mount_overlay(lower: Path, upper: Path, work: Path, target: Path, source: str = "orch") -> None:
     """Show `lower` at `target`, with every changed file whole and under its own name in `upper`. Raises: OSError."""
+    layers = {"lowerdir": [lower], "upperdir": [upper], "workdir": [work]}
+    mount = partial(_mount_overlay, layers, target, source, MS_NOSUID | MS_NODEV)
+    try:  # without `volatile` of Linux 5.10, the unmount waits until the whole disk is synced
+        mount("redirect_dir=off,volatile")
+    except OSError:
+        mount("redirect_dir=off")
+
+
+def mount_in_place(lower: Path, directory: Path, work: Path, source: str) -> None:
+    """Add the files of `lower` to a directory, which takes the changes and is never synced. Raises: OSError.
+
+    A directory of `lower` can be renamed, and the mount has the restrictions of the directory's own mount.
+    """
+    if sys.platform == "win32":
+        raise NotImplementedError
+    flags = os.statvfs(directory).f_flag & (MS_NOSUID | MS_NODEV | MS_NOEXEC)
+    layers = {"lowerdir": [lower], "upperdir": [directory], "workdir": [work]}
+    _mount_overlay(layers, directory, source, flags, "redirect_dir=on,volatile")
+
+
+def mount_layers(layers: Sequence[Path], target: Path, source: str) -> None:
+    """Show the layers of an earlier `mount_in_place` for reading, the uppermost first. Raises: OSError."""
+    _mount_overlay({"lowerdir": layers}, target, source, MS_RDONLY | MS_NOSUID | MS_NODEV, "redirect_dir=on")
+
+
+def _mount_overlay(layers: Mapping[str, Sequence[Path]], target: Path, source: str, flags: int, options: str) -> None:
     with contextlib.ExitStack() as stack:
-        options = ["index=off", "metacopy=off", "redirect_dir=off"]
-        for name, path in (("lowerdir", lower), ("upperdir", upper), ("workdir", work)):
-            directory = stack.enter_context(handles.Handle.directory(str(path), follow=False))
-            options.append(f"{name}=/proc/self/fd/{directory.fd}")  # a path may have commas and colons
-        data = ",".join(options).encode()
-        try:  # without `volatile` of Linux 5.10, the unmount waits until the whole disk is synced
-            _mount(source.encode(), bytes(target), MS_NOSUID | MS_NODEV, b"overlay", data + b",volatile")
-        except OSError:
-            _mount(source.encode(), bytes(target), MS_NOSUID | MS_NODEV, b"overlay", data)
+        for name, paths in layers.items():
+            opened = [stack.enter_context(handles.Handle.directory(str(path), follow=False)) for path in paths]
+            places = (f"/proc/self/fd/{directory.fd}" for directory in opened)  # a path may have commas and colons
+            options += f",{name}={':'.join(places)}"
+        _mount(source.encode(), bytes(target), flags, b"overlay", f"index=off,metacopy=off,{options}".encode())
 
 
 def cover_with_memory(path: str, size_mb: int, device: int) -> None:

@@ -177,6 +177,11 @@ class TaskContext:
         return driver is not None and driver.has_own_root
 
     @property
+    def is_isolated_process(self) -> bool:
+        """Whether the task directory itself is the task's root, unlike in a container."""
+        return self.task.driver in ("exec", "java", "python") and self.has_own_root
+
+    @property
     def user(self) -> str:
         """The task's `user`, interpolated. Only the servers give a mapped user, so a variable cannot."""
         if "${" not in self.task.user:
@@ -187,7 +192,7 @@ class TaskContext:
     @property
     def effective_user(self) -> str:
         """The host user that the task runs as, where that is known: an isolated process defaults to `nobody`."""
-        return self.user or ("nobody" if self.task.driver in ("exec", "java", "python") and self.has_own_root else "")
+        return self.user or ("nobody" if self.is_isolated_process else "")
 
     @property
     def owner(self) -> tuple[int, int]:

@@ -23,8 +23,9 @@ from orch.model.errors import BadRequest, DataLost, OrchError
 from orch.model.jobs.job import BATCH, SYSTEM
 from orch.model.run_data.data_refs import stored_paths
 from orch.model.runs.kinds import array_outputs, has_items, has_upload
+from orch.node.fs.task_overlay import TaskOverlay
 from orch.node.processes.freezer import Freezer
-from orch.node.run_data.tasks import declarations, earlier_attempt, storer
+from orch.node.run_data.tasks import declarations, earlier_attempt, storer, upload_tree
 from orch.node.run_data.tasks.baseline import (
     has_baseline,
     load_baseline,
@@ -131,6 +132,8 @@ class RunDataHook(TaskHook):
         """Waits for the store: a task that started without its checkpoint would overwrite that checkpoint."""
         context = self.context
         self.restore()
+        if self.may_block and has_baseline(context):
+            TaskOverlay(context.directory).mount()
         if not context.is_held:
             self._prepare_files()
         elif context.task.driver == "python" and context.namespace_index is None:
@@ -261,6 +264,7 @@ class RunDataHook(TaskHook):
         missing: list[bytes] = []
         with self._lock:
             try:
+                TaskOverlay(self.context.directory).mount()  # a new agent may have a mount namespace of its own
                 self._note_exit(result, exited_at, was_stopped=was_stopped)
                 gives_up = partial(gives_up_storing, self.context)
                 may_skip = self._has_restored and not self._has_dropped_files
@@ -316,8 +320,11 @@ class RunDataHook(TaskHook):
         return "deliberate" if ending == "failed" and is_deliberate else ending
 
     def close(self) -> None:
-        """Free the listings, and give the upload's large files to later runs."""
+        """Free the listings and the upload's tree, and give the upload's large files to later runs."""
         self._storer = None
+        if has_upload(self.context.alloc.job):
+            with suppress(OSError):
+                upload_tree.release(self.context)
         if self._has_restored:
             self._has_restored = False
             with suppress(OSError):

@@ -43,6 +43,10 @@ class UploadCache:
     def __init__(self, root: Path, budget: int) -> None:
         self._root = root
         self._budget = budget
+        self.tree_budget = budget // 2
+        """What the shared trees of uploads may take of the budget."""
+        self.tree_bytes = 0
+        """What those trees take."""
         self._lock = threading.RLock()
         self._used: Counter[Path] = Counter()
         self._is_disk_low = False
@@ -152,11 +156,12 @@ class UploadCache:
 
     def _admit(self, path: Path, size: int) -> bool:
         size = max(size, BLOCK_BYTES)
-        if size > self._budget or self._is_disk_low:
+        budget = self._budget - self.tree_bytes
+        if size > budget or self._is_disk_low:
             return False
         if path in self._sizes[path.parent]:
             self._evict(path)
-        while self._used.total() + size > self._budget:
+        while self._used.total() + size > budget:
             items = self._sizes[furthest_over(Counter({path.parent: size}) + self._used)]
             if not items:  # the new item alone is larger than what any other namespace has
                 return False

@@ -5,6 +5,8 @@ host's boot ID: after a reboot the tree is a draft again, and is verified before
 
 The trees of one name share the inodes of equal files (`donors.py`), so each tree has a *listing* of its files. Evicting
 a tree never harms another tree, but frees only the files that no other tree has.
+
+The trees of uploads (`tasks/upload_tree.py`) are kept here too, under the key `UPLOAD`. They share no inodes.
 """
 
 from __future__ import annotations
@@ -31,6 +33,9 @@ from orch.node.run_data.host.donors import Donor
 PREFIX: Final = "inputs."
 LEASE: Final = "inputs"
 """The kind of a task's state file that lists the trees which the task has mounted, for this agent and the next."""
+UPLOAD: Final = "upload"
+UPLOADS_OF_A_NAMESPACE: Final = 8
+"""How many trees of uploads a namespace keeps. A task compares its upload with each."""
 IDLE_SECONDS: Final = 7 * 24 * 3600
 ADVERTISED: Final = 64
 """How many of the last used trees the scheduler knows of."""
@@ -72,6 +77,7 @@ class InputTrees:
         self._builders: dict[str, threading.Lock] = {}
         self._sizes: dict[tuple[str, ...], list[int]] = {}
         """For each group of mounted trees that may share files."""
+        self._upload_bytes: dict[Path, int] = {}
 
     @contextmanager
     def holding(self, tree: TreeID) -> Iterator[None]:
@@ -104,6 +110,10 @@ class InputTrees:
             if is_complete and path.parent == self.path(tree).parent and listing.exists():
                 donors.append(Donor(path, listing, is_verified=path.suffix == f".{self._boot}"))
         return donors
+
+    def relatives(self, tree: TreeID) -> list[TreeID]:
+        """The `donors` that have the tree's key."""
+        return [tree._replace(content=donor.directory.stem.partition("-")[2]) for donor in self.donors(tree)]
 
     def _listings_of(self, path: Path) -> list[Path]:
         """At most one."""
@@ -148,7 +158,7 @@ class InputTrees:
 
     def attributes(self) -> dict[str, str]:
         """The node attribute by which the scheduler prefers this node."""
-        complete = [path for path in self._by_age() if path.suffix != f".{_DRAFT}"]
+        complete = [path for path in self._by_age() if path.suffix != f".{_DRAFT}" and not _is_upload(path)]
         keys = sorted({path.name.partition("-")[0] for path in complete[-ADVERTISED:]})
         return {NODE_ATTRIBUTE: ",".join(keys)} if keys else {}
 
@@ -216,6 +226,31 @@ class InputTrees:
             for name, (index, _, namespace) in sorted(spaces.items())
         )
 
+    def limit_uploads(self, budget: int) -> int:
+        """Evict unused trees of uploads that are too many or too large. Returns what the rest takes of the budget."""
+        known = self._upload_bytes
+        sizes = self._upload_bytes = {
+            path: known[path] if path in known and path.suffix != f".{_DRAFT}" else measure(str(path)).bytes
+            for path in filter(_is_upload, self._by_age())
+        }
+
+        def choose(idle: list[Path]) -> list[Path]:
+            idle = [path for path in idle if path in sizes]
+            counts = Counter(path.parent for path in sizes)
+            chosen = [path for path in idle if counts[path.parent] > UPLOADS_OF_A_NAMESPACE][:1]
+            if not chosen and idle and sum(sizes.values()) > budget:
+                used: Counter[Path] = Counter()
+                for path in idle:
+                    used[path.parent] += sizes[path]
+                chosen = [next(path for path in idle if path.parent == furthest_over(used))]
+            for path in chosen:
+                del sizes[path]
+            return chosen
+
+        while sizes and self._evict(choose):
+            continue
+        return min(sum(sizes.values()), budget)
+
     def retire(self, names: Collection[str]) -> None:
         """Delete the unused trees of these namespaces of `trim`."""
         if any(name.startswith(PREFIX) for name in names):
@@ -250,6 +285,10 @@ class InputTrees:
             with suppress(FileNotFoundError):
                 leases.append((lease.parent.name, lease.read_text().split()))
         return leases
+
+
+def _is_upload(tree: Path) -> bool:
+    return tree.name.startswith(f"{UPLOAD}-")
 
 
 def _listing_stem(tree: Path) -> str:

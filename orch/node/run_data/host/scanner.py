@@ -9,7 +9,7 @@ import stat
 import time
 import zlib
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from io import FileIO
 from pathlib import Path
 from typing import Final, Self, final
@@ -18,6 +18,7 @@ from orch.common.platform import WINDOWS, disk, handles
 from orch.core.run_data.manifest import Kind
 from orch.core.run_data.saves import Observation, Probe
 from orch.core.run_data.tree import Listing, Status, shown
+from orch.node.fs.task_overlay import TaskOverlay
 
 OPEN_DIRECTORIES: Final = 64
 MAX_PATH_BYTES: Final = 4096
@@ -145,6 +146,13 @@ def sample(file: FileIO, size: int) -> bytes:
     return disk.read_at(file.fileno(), length, 0) + disk.read_at(file.fileno(), length, size - length)
 
 
+def _has_writer(upper: Cursor, path: bytes) -> bool:
+    """Only the file of the upper layer knows of a memory map whose descriptor is closed."""
+    with suppress(*GONE), upper.open(path) as file:
+        return disk.has_writer(file.fileno())
+    return False
+
+
 @final
 class Scanner:
     """Observes a task's checkpoint and outputs, and looks into the files that changed last."""
@@ -166,7 +174,8 @@ class Scanner:
         probed = {path for _, path in heapq.nlargest(PROBED_FILES, files)} | (self._open & listing.keys())
         probes = {}
         samples = {}
-        with Cursor(self._root) as cursor:
+        upper = TaskOverlay(self._root).upper
+        with Cursor(self._root) as cursor, Cursor(upper) if upper else nullcontext() as layer:
             for path in sorted(probed):
                 with suppress(*GONE, PermissionError), cursor.open(path) as file:
                     size, checksum = self._samples.get(path, (0, 0))
@@ -175,7 +184,7 @@ class Scanner:
                     probes[path] = Probe(
                         is_appended=zlib.crc32(sample(file, size)) == checksum,
                         is_text=b"\0" not in content and b"\n" in content,
-                        is_open=disk.has_writer(file.fileno()),
+                        is_open=_has_writer(layer, path) if layer else disk.has_writer(file.fileno()),
                     )
         self._samples = samples
         self._open = {path for path, probe in probes.items() if probe.is_open}

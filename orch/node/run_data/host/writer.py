@@ -96,6 +96,16 @@ class Writer:
         for entry in hard_links:
             self._hard_link(entry, originals[entry.target, entry.digest])
 
+    def write_small(
+        self, source: Source, files: Iterable[Entry], ownership: Ownership, inspect: Callable[[Entry, bytes], None]
+    ) -> None:
+        """Write packed files that are no hard links, and show each file's content to `inspect`."""
+        with closing(unpack(source, files)) as contents:
+            for entry, parts in contents:
+                content = b"".join(parts)
+                inspect(entry, content)
+                self._file(entry, [memoryview(content)], 0, ownership)
+
     def _valid_prefix(self, entry: Entry) -> int:
         """How many bytes an interrupted transfer has already written."""
         size = 0

@@ -2,6 +2,7 @@
 
 - `declared.py`      the paths that a task declares, and its place in a generation
 - `restore.py`       chooses a generation, and fills the task directory
+- `upload_tree.py`   finds or builds the shared tree that has most of a large upload
 - `baseline.py`      remembers what the task started with, and has stored since
 - `sent_files.py`    adds the files of `orch run -in` to that baseline
 - `polls.py`         the timers of a running task

@@ -5,9 +5,10 @@ from __future__ import annotations
 import os
 import shutil
 import time
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from functools import partial
+from pathlib import Path
 from typing import Final, final
 
 from msgspec.structs import replace
@@ -17,7 +18,7 @@ from orch.common.run_data.packing import digest_of_file
 from orch.common.run_data.transfer import Source, read_manifest, read_ranks
 from orch.core.lifecycle import events
 from orch.core.run_data import lineage as lineages
-from orch.core.run_data import restore_plan, tree
+from orch.core.run_data import restore_plan, tree, upload_trees
 from orch.core.run_data.manifest import (
     MAX_MANIFEST_BYTES,
     PACKED_BYTES,
@@ -31,6 +32,7 @@ from orch.core.run_data.manifest import (
 )
 from orch.core.run_data.own_files import own_part, with_own_versions
 from orch.core.run_data.protocol import JobData
+from orch.core.run_data.tree import Watched
 from orch.model.errors import BadRequest, DataLost, NotFound
 from orch.model.jobs.job import BATCH
 from orch.model.jobs.mapped_user import mapped_user
@@ -42,7 +44,7 @@ from orch.model.util.sizes import MIB
 from orch.node.run_data.host.cache import CachedSource
 from orch.node.run_data.host.scanner import MAX_PATH_BYTES, Cursor, walk
 from orch.node.run_data.host.writer import Ownership, Writer
-from orch.node.run_data.tasks import earlier_attempt, sent_files
+from orch.node.run_data.tasks import earlier_attempt, sent_files, upload_tree
 from orch.node.run_data.tasks.baseline import load_baseline, load_lineage, save_baseline, save_lineage
 from orch.node.run_data.tasks.declared import (
     keeps_all,
@@ -267,15 +269,20 @@ class Restore:
         restored = {entry.path: entry for entry in stored.entries}
         if self._earlier is not None:
             entries = {path: entry for path, entry in entries.items() if tree.is_within(path, self._paths.roots)}
+        else:
+            upload_tree.discard(context)  # of a restore that was interrupted
         if generation or (starts_over and not context.task.artifacts):
             self._remove_all_but(entries)
-        self._write_entries(entries, restored, parts, is_resume=is_resume)
+        write = partial(self._write_entries, restored=restored, generation=parts, is_resume=is_resume)
+        of_tree = self._write_over_tree(upload, entries, write)
+        if of_tree is None:
+            write(entries)
         if generation or starts_over:
             lineage = lineages.restored(generation, stored, is_own=not is_resume) if generation else lineages.Lineage()
             earlier = load_lineage(context)
             save_lineage(context, replace(lineage, restarts=earlier.restarts, exit=earlier.exit, is_exit_stored=True))
         if self._earlier is None:
-            baseline = replace(self._baseline(upload, restored), edited=stored.of(FileRole.UNDECLARED))
+            baseline = replace(self._baseline(upload, restored, of_tree or {}), edited=stored.of(FileRole.UNDECLARED))
             if keeps_written_files(context) and ranks and not is_resume:
                 baseline = replace(baseline, edited=self._write_edits(ranks, generation), has_edits_on_disk=True)
             save_baseline(context, baseline)
@@ -291,6 +298,35 @@ class Restore:
             origin = "the earlier run" if is_resume else "the previous attempt"
             context.note(events.hook_message(f"Restored the checkpoint and outputs of {origin}"))
         return True
+
+    def _write_over_tree(
+        self, upload: Manifest, entries: Mapping[bytes, Entry], write: Callable[..., None]
+    ) -> Watched | None:
+        """Write only what a shared tree lacks. Returns its part of `Baseline.watched`; None without a tree."""
+        context = self._context
+        is_first = self._earlier is None and len(upload.entries) >= upload_trees.MIN_PATHS
+        if not (is_first and upload_tree.may_have_tree(context)):
+            return None
+        trees = upload_tree.UploadTrees(context, self._transfer, ownership_of(context), partial(self._fetching, "tree"))
+        with trees.holding(self._input[0], tree.overlay(upload, Manifest())) as match:
+            if match is None:
+                return None
+            layer = upload_trees.layer_over(match.contents, match.equal, entries, self._paths.roots)
+            write(layer.entries, implied=layer.directories)
+            try:
+                upload_tree.attach(context, match.tree, layer.hidden)
+            except OSError as error:
+                upload_tree.discard(context)
+                context.note(events.hook_message(f"The task gets a copy of its upload, since a mount failed: {error}"))
+                return None
+        return {path: item for path, item in match.watched.items() if path in entries and path not in layer.entries}
+
+    @contextmanager
+    def _fetching(self, selection: str, uploads: Sequence[Entry], directories: Sequence[Path]) -> Iterator[Source]:
+        """The source of uploaded files: the cache, other nodes, or the store. See `Transfer.sharing`."""
+        cached = partial(self._cache.read, self._cache_directory)
+        with self._transfer.sharing(self._input, uploads, *directories, selection=selection, cached=cached) as source:
+            yield CachedSource(source, self._cache, self._cache_directory)
 
     def _write_edits(self, ranks: Sequence[Manifest], generation: Generation) -> tuple[Entry, ...]:
         """Restore a run's undeclared files. A rank gets only its own, so no stale copy can conflict."""
@@ -347,6 +383,7 @@ class Restore:
         generation: Generation = (),
         *,
         is_resume: bool = False,
+        implied: Collection[bytes] = (),
     ) -> None:
         context = self._context
         for_upload = ownership_of(context)
@@ -354,17 +391,15 @@ class Restore:
         may_change_user = for_upload.is_shared or for_upload.owner[0] == 0
         for_restored = Ownership(None) if may_change_user and not is_resume else for_upload
         listed = sorted(path for path, entry in entries.items() if entry.kind is Kind.DIRECTORY)
-        directories = tree.ancestors([*entries, self._paths.checkpoint + b"/"]).union(listed) - {b"local"}
+        directories = tree.ancestors([*entries, self._paths.checkpoint + b"/"]).union(listed, implied) - {b"local"}
         files = [entry for path, entry in entries.items() if path not in directories]
         self._transfer.begin("Fetching the run's files", sum(entry.size for entry in files))
         with Cursor(context.directory) as cursor:
             writer = Writer(context.files, cursor, self._transfer.advance)
             writer.make_directories(directories, for_upload.owner)
             uploads = [entry for entry in files if entry.path not in restored]
-            cached = partial(self._cache.read, self._cache_directory)
-            with self._transfer.sharing(self._input, uploads, context.directory, cached=cached) as source:
-                through_cache = CachedSource(source, self._cache, self._cache_directory)
-                writer.write(through_cache, uploads, for_upload, lambda entry: self._take(cursor, entry))
+            with self._fetching("", uploads, [context.directory]) as source:
+                writer.write(source, uploads, for_upload, lambda entry: self._take(cursor, entry))
             if needed := sum(entry.size for entry in restored.values()):
                 self._cache.free_space(lambda: shutil.disk_usage(context.directory).free < needed)
             try:  # past the cache: only one attempt reads a generation
@@ -379,17 +414,18 @@ class Restore:
     def _take(self, cursor: Cursor, entry: Entry) -> bool:
         return self._cache.take(self._cache_directory, cursor, entry)
 
-    def _baseline(self, upload: Manifest, restored: Mapping[bytes, Entry]) -> tree.Baseline:
+    def _baseline(self, upload: Manifest, restored: Mapping[bytes, Entry], of_tree: Watched) -> tree.Baseline:
         roots = self._paths.roots
         uploaded = {entry.path: entry for entry in upload.below(roots)}
         is_watched = bool(roots) or keeps_written_files(self._context)
         others = [entry for entry in upload.entries if is_watched and entry.path not in uploaded]
+        written = watched_uploads(self._context.directory, (entry for entry in others if entry.path not in of_tree))
         baseline = tree.Baseline(
             listing=dict(walk(self._context.directory, roots)),
             uploaded=uploaded,
             restored=restored,
             other_uploads=tuple(entry.path for entry in others),
-            watched=watched_uploads(self._context.directory, others),
+            watched={**of_tree, **written} if is_watched else {},
         )
         # Another task of the allocation could have changed a file since the node wrote that file.
         if upload.file_bytes <= RECYCLED_FROM_BYTES or len(self._context.alloc.group.tasks) > 1:
@@ -427,7 +463,7 @@ def take_from_predecessor(context: TaskContext, cursor: Cursor, entry: Entry) ->
 def ownership_of(context: TaskContext) -> Ownership:
     """The node does not know an image's users. No other user of the host can enter such a task's directory."""
     uid, _, gid = context.user.partition(":")
-    is_container = context.has_own_root and context.task.driver not in ("exec", "java", "python")
+    is_container = context.has_own_root and not context.is_isolated_process
     if is_container and not (mapped_user(context.user) and users.is_root()):
         if uid.isdecimal() and (gid or uid).isdecimal() and max(int(uid), int(gid or uid)) < 1 << 31:
             return Ownership((int(uid), int(gid or uid)), is_shared=not users.is_root())

@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 from orch.common.run_data.packing import digest_of_file
 from orch.core.run_data import tree
 from orch.core.run_data.manifest import Entry, FileRole, Files, Kind
+from orch.node.fs.task_overlay import TaskOverlay
 from orch.node.run_data.host.scanner import Cursor, walk
 from orch.task import layout
 from orch.task.left_out import LeftOut
@@ -114,12 +115,17 @@ def watched_uploads(root: Path, entries: Iterable[Entry]) -> dict[bytes, tuple[b
 def find_undeclared(
     root: Path, declared: Collection[bytes], baseline: tree.Baseline, scratch: Iterable[str] = ()
 ) -> Undeclared:
-    """Compare the run's directories with the upload. Raises: OSError."""
+    """Compare the run's directories with the upload, as far as the upper layer has them. Raises: OSError."""
+    is_touched = TaskOverlay(root).touched()
     no_results = LeftOut([*scratch, *map(os.fsdecode, declared)])
+
+    def skips(path: bytes) -> bool:
+        return not is_touched(path) or no_results.has(os.fsdecode(path))
+
     listing = {}
     listing_error = ""
     try:
-        for path, found in walk(root, written_roots(root), lambda path: no_results.has(os.fsdecode(path))):
+        for path, found in walk(root, written_roots(root), skips):
             if found.kind is not Kind.DIRECTORY:
                 listing[path] = found
     except OSError as error:  # an unreadable directory elsewhere must not cost the declared outputs
@@ -129,7 +135,7 @@ def find_undeclared(
     deleted = []
     with Cursor(root) as cursor:
         for path, (digest, before) in baseline.watched.items():
-            if path not in listing and no_results.has(os.fsdecode(path), is_uploaded=True):
+            if path not in listing and (not is_touched(path) or no_results.has(os.fsdecode(path), is_uploaded=True)):
                 continue
             try:
                 status = listing.get(path) or cursor.status(path)

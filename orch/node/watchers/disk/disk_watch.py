@@ -298,9 +298,11 @@ class DiskWatch:
         written = [driver.written() for name, driver in self._drivers_on(directory).items() if name in in_use]
         use = {}
         for runner in runners:
-            parts = [Use(bytes=deleted_bytes(giving_way.processes(runner), directory))]
+            is_on_disk = is_same_disk(runner.folders.root, directory)
+            overlays = map(runner.folders.task, runner.tasks if is_on_disk else ())
+            parts = [Use(bytes=deleted_bytes(giving_way.processes(runner), directory, overlays))]
             parts += [by_alloc.get(runner.alloc.id, Use()) for by_alloc in written]
-            if is_same_disk(runner.folders.root, directory):
+            if is_on_disk:
                 parts.append(measure(str(runner.folders.root), max_files))
             use[runner.alloc.id] = Use(
                 sum(part.bytes for part in parts),

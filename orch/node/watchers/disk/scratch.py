@@ -11,6 +11,7 @@ from orch.node.allocs.alloc_runner import AllocRunner
 from orch.node.fs.confined import Confined
 from orch.node.fs.follow import LOGS
 from orch.node.fs.migrate import migrated_directories
+from orch.node.fs.task_overlay import TaskOverlay
 from orch.node.run_data.tasks.declared import paths_of
 
 
@@ -33,6 +34,9 @@ def clear_scratch(runner: AllocRunner) -> None:
     group = runner.context.group
     kept = {LOGS}
     for task in group.tasks:
+        if not (overlay := TaskOverlay(runner.folders.task(task.name))).upper:
+            with suppress(OSError):
+                overlay.remove()  # without the layer, the tree would show files that the task never had
         kept |= {f"{task.name}/{os.fsdecode(path)}" for path in paths_of(task).roots}
     if has_sticky_disk(runner):
         kept.update(migrated_directories(runner.tasks))

@@ -1,0 +1,209 @@
+"""Shows a shared tree in a task directory, through an overlay that is mounted on that directory itself.
+
+The directory is its own upper layer. So the node writes the task's files as without an overlay before the mount, and
+all that the task has written is in its place after the mount has ended. The overlay covers the whole directory,
+because a program may rename a file from `/tmp` into its working directory, which fails between two mounts.
+
+    <alloc>/.<task>.overlay            the tree's path
+    <alloc>/.<task>.layers/upper       the directory without the overlay, where the node measures and reads the layer
+    <alloc>/.<task>.layers/{work,view}
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import stat
+import sys
+import threading
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from functools import cache
+from pathlib import Path
+from typing import Final, final
+
+from orch.common.platform import LINUX, handles, users
+from orch.core.run_data.upload_trees import MAX_PATH_BYTES
+from orch.node.fs import mounts
+from orch.node.fs.confined import Confined, EscapesDirectory, set_times
+
+SOURCE: Final = "orch-upload"
+"""Identifies the overlays in the table of mounts."""
+SECRET_DIRECTORIES: Final = ("secrets", "private")
+_REPLACING: Final = frozenset({"trusted.overlay.opaque", "trusted.overlay.redirect"})
+"""The attributes of an upper directory that does not show the tree's directory of the same path."""
+_LOCK: Final = threading.RLock()
+"""A reader's short mount must not meet the removal of its directory."""
+
+
+@final
+class TaskOverlay:
+    """The overlay that a task directory may have. No task can change the directory's parent. Methods raise OSError."""
+
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+        self._record = directory.with_name(f".{directory.name}.overlay")
+        self._layers = directory.with_name(f".{directory.name}.layers")
+
+    @property
+    def exists(self) -> bool:
+        """Whether the task's files include those of a tree."""
+        return self._record.is_file()
+
+    @property
+    def upper(self) -> Path | None:
+        """The files that the node and the task have written; None unless the overlay is mounted."""
+        is_mounted = self.exists and os.path.ismount(self._directory)
+        return self._layers / "upper" if is_mounted else None
+
+    def create(self, tree: Path, hidden: Iterable[bytes]) -> None:
+        """Put the tree under the directory, without the `hidden` paths, whose parents the directory has."""
+        self._record.write_bytes(bytes(tree))
+        files = Confined(self._directory, follow=False)
+        for path in map(os.fsdecode, hidden):
+            with files.parent(path) as (parent, name), files.parent(os.path.dirname(path)) as above:  # noqa: PTH120
+                before = parent.stat()
+                _make_whiteout(parent, name)
+                set_times(*above, before.st_atime_ns, before.st_mtime_ns)
+        self.mount()
+
+    def mount(self) -> None:
+        """Mount the overlay, if one exists and is not mounted, as after a reboot."""
+        if not self.exists or self.upper:
+            return
+        self.unmount()
+        self._layers.mkdir(mode=0o700)
+        for name in ("upper", "work"):
+            (self._layers / name).mkdir()
+        try:
+            self._mount()
+        except OSError:
+            self.unmount()
+            raise
+
+    def _mount(self) -> None:
+        with ExitStack() as stack:
+            bare = stack.enter_context(handles.Handle.directory(str(self._directory)))
+            secrets = {name: stack.enter_context(bare.subdirectory(name)) for name in SECRET_DIRECTORIES}
+            if any(secret.stat().st_dev == bare.stat().st_dev for secret in secrets.values()):
+                raise OSError(errno.EINVAL, "the secrets are on disk, where the upper layer would show them")
+            mounts.pin_alone(self._directory, self._layers / "upper")
+            mounts.mount_in_place(self._tree(), self._directory, self._layers / "work", SOURCE)
+            merged = stack.enter_context(handles.Handle.directory(str(self._directory)))
+            for name, secret in secrets.items():  # the overlay has covered their mounts
+                mounts.bind(Path(f"/proc/self/fd/{secret.fd}"), stack.enter_context(merged.subdirectory(name)))
+
+    def _tree(self) -> Path:
+        return Path(os.fsdecode(self._record.read_bytes()))
+
+    def unmount(self) -> None:
+        """End the mounts. The directory keeps what was written. Idempotent."""
+        with _LOCK:
+            if self.exists:
+                for point in (self._directory, self._layers / "upper", self._layers / "view"):
+                    mounts.unmount(point)
+                Confined(self._layers.parent).remove(self._layers.name)
+
+    def remove(self) -> None:
+        """End the overlay for good. Idempotent."""
+        with _LOCK:
+            if self.exists:
+                self.unmount()
+                self._record.unlink()
+
+    @contextmanager
+    def reading(self) -> Iterator[Confined | None]:
+        """After `unmount`, the task's files with those of the tree. None if there is no tree, or no longer."""
+        with ExitStack() as stack:
+            view = None
+            with _LOCK, suppress(OSError):
+                if self.exists and not self.upper:
+                    point = self._layers / "view"
+                    self._layers.mkdir(mode=0o700, exist_ok=True)
+                    point.mkdir(exist_ok=True)
+                    mounts.mount_layers([self._directory, self._tree()], point, SOURCE)
+                    try:
+                        view = stack.enter_context(handles.Handle.directory(str(point)))
+                    finally:
+                        mounts.unmount(point)  # the mount lives on in the handle
+            yield view and Confined(f"/proc/self/fd/{view.fd}")
+
+    def touched(self) -> Callable[[bytes], bool]:
+        """A test for the paths that may differ from the tree. Without an overlay or in doubt, every path may."""
+        upper = self.upper
+        if upper is None:
+            return lambda _: True
+        files = Confined(upper, follow=False)
+
+        @cache
+        def touched_names(directory: bytes) -> frozenset[bytes] | None:
+            """None stands for all names."""
+            if len(directory) > MAX_PATH_BYTES:
+                return None
+            parent, _, name = directory.rpartition(b"/")
+            if directory and (siblings := touched_names(parent)) is None:
+                return None
+            if directory and name not in (siblings or ()):
+                return frozenset()
+            with suppress(OSError, EscapesDirectory), files.directory(os.fsdecode(directory)) as opened:
+                if not _is_replacing(opened):
+                    return frozenset(map(os.fsencode, opened.names()))
+            return None
+
+        def is_touched(path: bytes) -> bool:
+            directory, _, name = path.rpartition(b"/")
+            names = touched_names(directory)
+            return names is None or name in names
+
+        return is_touched
+
+
+def is_whiteout(status: os.stat_result) -> bool:
+    """Whether a file of an upper layer only marks a deletion."""
+    return stat.S_ISCHR(status.st_mode) and not getattr(status, "st_rdev", 1)
+
+
+def _make_whiteout(parent: handles.Handle, name: str) -> None:
+    if sys.platform == "linux":
+        os.mknod(parent.at(name), stat.S_IFCHR, 0, dir_fd=parent.fd)
+
+
+def _is_replacing(directory: handles.Handle) -> bool:
+    if sys.platform != "linux":
+        raise NotImplementedError
+    return not _REPLACING.isdisjoint(os.listxattr(f"/proc/self/fd/{directory.fd}"))
+
+
+def works_in(directory: Path) -> bool:
+    """Whether an overlay on the disk of this directory, which no task can change, acts as a plain directory does."""
+    if not (LINUX and users.is_root()):
+        return False
+    try:
+        with _LOCK:
+            _try_overlay(directory)
+    except OSError:
+        return False
+    return True
+
+
+@cache
+def _try_overlay(directory: Path) -> None:
+    """A mount can succeed without the features that it asks for, as on a disk without extended attributes."""
+    trial = directory / ".overlay-trial"
+    tree, task = trial / "tree", trial / "task"
+    mounts.unmount(task)
+    Confined(directory).remove(trial.name)
+    try:
+        for path in (tree / ("d" * MAX_PATH_BYTES), task / "other", trial / "work"):
+            path.mkdir(parents=True)
+        (tree / "file").touch()
+        mounts.mount_in_place(tree, task, trial / "work", SOURCE)
+        (task / ("d" * MAX_PATH_BYTES)).rename(task / "other/moved")
+        before = (task / "file").stat()
+        with (task / "file").open("rb") as reader:
+            (task / "file").write_bytes(b"new")
+            if reader.read() != b"new" or not os.path.samestat(before, (task / "file").stat()):
+                raise OSError(errno.ENOTSUP, "a changed file does not stay the same file")
+    finally:
+        mounts.unmount(task)
+        Confined(directory).remove(trial.name)
