@@ -20,6 +20,7 @@ EXPECTED = (
     "crun cannot isolate tasks on this host",
     "needs the cpu and memory controllers of cgroup v1",
     "the fake GPUs are on no NUMA node of this host",
+    "this disk can have no overlay",
     "this host allows no FUSE mount",
     "this host has NVIDIA's container toolkit",
     "this host has the real NVML",

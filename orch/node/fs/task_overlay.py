@@ -20,7 +20,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from functools import cache
 from pathlib import Path
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 from orch.common.platform import LINUX, handles, users
 from orch.core.run_data.upload_trees import MAX_PATH_BYTES
@@ -34,6 +34,11 @@ _REPLACING: Final = frozenset({"trusted.overlay.opaque", "trusted.overlay.redire
 """The attributes of an upper directory that does not show the tree's directory of the same path."""
 _LOCK: Final = threading.RLock()
 """A reader's short mount must not meet the removal of its directory."""
+
+
+class _Names(NamedTuple):
+    of_tree: frozenset[bytes] = frozenset()
+    of_layer: frozenset[bytes] = frozenset()
 
 
 @final
@@ -129,31 +134,34 @@ class TaskOverlay:
             yield view and Confined(f"/proc/self/fd/{view.fd}")
 
     def touched(self) -> Callable[[bytes], bool]:
-        """A test for the paths that may differ from the tree. Without an overlay or in doubt, every path may."""
+        """A test that is false only for a path which shows the tree's entry, with nothing changed at or below it.
+
+        The upper layer alone cannot tell, because a deleted file that the tree lacks leaves no trace there.
+        """
         upper = self.upper
         if upper is None:
             return lambda _: True
-        files = Confined(upper, follow=False)
+        layer, tree = Confined(upper, follow=False), Confined(self._tree(), follow=False)
 
         @cache
-        def touched_names(directory: bytes) -> frozenset[bytes] | None:
-            """None stands for all names."""
-            if len(directory) > MAX_PATH_BYTES:
-                return None
+        def merged(directory: bytes) -> _Names:
+            """Empty unless the directory shows the tree's directory of the same path."""
             parent, _, name = directory.rpartition(b"/")
-            if directory and (siblings := touched_names(parent)) is None:
-                return None
-            if directory and name not in (siblings or ()):
-                return frozenset()
-            with suppress(OSError, EscapesDirectory), files.directory(os.fsdecode(directory)) as opened:
-                if not _is_replacing(opened):
-                    return frozenset(map(os.fsencode, opened.names()))
-            return None
+            if len(directory) > MAX_PATH_BYTES or (directory and name not in merged(parent).of_tree):
+                return _Names()
+            with suppress(OSError, EscapesDirectory), tree.directory(os.fsdecode(directory)) as lower:
+                of_tree = frozenset(map(os.fsencode, lower.names()))
+                if directory and name not in merged(parent).of_layer:
+                    return _Names(of_tree)
+                with layer.directory(os.fsdecode(directory)) as opened:
+                    if not _is_replacing(opened):
+                        return _Names(of_tree, frozenset(map(os.fsencode, opened.names())))
+            return _Names()
 
         def is_touched(path: bytes) -> bool:
             directory, _, name = path.rpartition(b"/")
-            names = touched_names(directory)
-            return names is None or name in names
+            names = merged(directory)
+            return name not in names.of_tree or name in names.of_layer
 
         return is_touched
 

@@ -196,7 +196,7 @@ class Task:
         self.shared = SimpleNamespace(
             config=ClientConfig(data_dir=runs.directory),
             node=make_node,
-            drivers=dict.fromkeys(("raw_exec", "python"), runs.driver),
+            drivers=dict.fromkeys(("raw_exec", "exec", "python"), runs.driver),
             uploads=runs.uploads,
             inputs=runs.trees,
             workers=SimpleNamespace(submit=lambda work: work()),
