@@ -29,7 +29,7 @@ from orch.sdk.launch import user_cache
 from orch.sdk.launch.transfers import listed
 from orch.sdk.launch.uploads.git_history import history_of
 from orch.sdk.launch.uploads.git_state import GitState, git_names, git_text, state_of
-from orch.sdk.launch.uploads.project_files import Tree, stamp_of
+from orch.sdk.launch.uploads.project_files import Stamp, Tree, stamp_of
 from orch.task.repository import DIRECTORY
 
 log: Final = logging.getLogger("orch.sdk")
@@ -67,12 +67,19 @@ class _Entry(NamedTuple):
 
 
 class _Built(NamedTuple):
-    """A directory's last repository, as the user's cache keeps it. `inputs` and `objects` are digests."""
+    """A directory's last repository, as the user's cache keeps it. `inputs` is a digest."""
 
     inputs: bytes
-    objects: bytes
+    objects: str
+    """The ID of each packed object, on a line."""
     files: dict[str, bytes]
     warnings: list[bytes]
+    stamps: list[Stamp | None]
+    """Of the tracked files, in their order."""
+    edited: list[bytes]
+    """The uploaded files that were modified against the index."""
+    room: int
+    """What is left of `CHANGED_BYTES`."""
 
 
 def git_directory(root: Path, state: GitState, uploaded: Tree) -> dict[str, bytes]:
@@ -111,29 +118,54 @@ class _Repository:
         self._branch = git_text(self._root, "symbolic-ref", "--quiet", "HEAD")
         self._warnings: list[str] = []
         self._has_whole_history = True
+        self._room = CHANGED_BYTES
+        self._stamps = [uploaded.files.get(prefix + name) for name in state.tracked]
+        self._edits = {name: staged for name, staged in state.edited.items() if prefix + name in uploaded.files}
 
     def build(self) -> _Built:
         """Raises: OSError."""
         index = self._initialize()
         inputs = self._inputs(index)
         last = _cached(self._root)
-        if last.inputs == inputs:
-            return last
-        wanted = _lines(self._fill(index))
-        objects = digest_of(wanted.encode())
+        if last.inputs == inputs and (updated := self._with_new_edits(last)):
+            return updated
+        objects = _lines(self._fill(index))
         pack = {}
         if last.objects == objects:
             pack = {name: content for name, content in last.files.items() if name.startswith(_PACKS)}
         else:
-            self._git("pack-objects", "--quiet", "--window=0", f"{self._directory}/{_PACKS}pack", given=wanted)
+            self._git("pack-objects", "--quiet", "--window=0", f"{self._directory}/{_PACKS}pack", given=objects)
         (self._directory / "objects/info/alternates").unlink()
         if self._has_whole_history:  # git 2.39 would also try to fetch commits, and `git describe` would fail
             self._write("config", _PROMISOR)
-        files = self._files() | pack
-        files |= {name.removesuffix("pack") + "promisor": b"" for name in files if name.endswith(".pack")}
-        built = _Built(inputs, objects, files, list(map(os.fsencode, self._warnings)))
+        files = _with_promisors(self._files() | pack)
+        warnings, edited = list(map(os.fsencode, self._warnings)), list(map(os.fsencode, self._edits))
+        built = _Built(inputs, objects, files, warnings, self._stamps, edited, self._room)
         user_cache.save(_CACHE, os.fsencode(self._root), msgspec.msgpack.encode(built))
         return built
+
+    def _with_new_edits(self, last: _Built) -> _Built | None:
+        """The last repository, adapted to the files that were edited since. None if that is not enough.
+
+        This is the usual change between two runs, and takes no look at the other files' objects.
+        """
+        known = set(map(os.fsdecode, last.edited))
+        stamps = zip(self._state.tracked, last.stamps, self._stamps, strict=True)
+        if not self._edits.keys() >= known.union(name for name, before, now in stamps if before != now):
+            return None
+        entries = [_Entry(name, *staged) for name, staged in self._edits.items() if name not in known]
+        if not entries:
+            return last
+        blobs = {entry.id for entry in entries}
+        sizes = self._sizes(blobs)
+        if sizes.keys() != blobs or sum(sizes.values()) > last.room:
+            return None
+        if absent := sorted(blobs.difference(last.objects.split())):
+            self._git("pack-objects", "--quiet", "--window=0", f"{self._directory}/{_PACKS}pack", given=_lines(absent))
+        (self._directory / "index").write_bytes(last.files["index"])
+        self._add_to_index(entries)
+        new = {name: content for name, content in self._files().items() if name == "index" or name.startswith(_PACKS)}
+        return last._replace(files=_with_promisors(last.files | new))
 
     def _initialize(self) -> Path:
         """Make a repository that borrows the user's objects. Returns the path of the user's index."""
@@ -150,18 +182,19 @@ class _Repository:
         return self._root / index
 
     def _inputs(self, index: Path) -> bytes:
-        """A digest of all that the repository is made from. Untracked files play no part."""
+        """A digest of what the repository is made from, except for edits and stamps. Untracked files play no part."""
         uploaded = self._uploaded
-        changed = sorted(self._state.changed)
-        names = [self._prefix + name for name in (*self._state.tracked, *changed)]
+        changed = sorted(self._state.changed - (self._state.only_edited & self._edits.keys()))
+        unstamped = [name for name, stamp in zip(self._state.tracked, self._stamps, strict=True) if stamp is None]
+        names = [self._prefix + name for name in (*unstamped, *changed)]
         facts = (
             stamp_of(Path(__file__).stat()),
             (self._state.commit, self._state.prefix, self._prefix),
             sorted(self._files().items()),
-            digest_of(index.read_bytes()),
+            (digest_of(index.read_bytes()), len(self._stamps)),
             git_text(self._root, "for-each-ref", "refs/tags", "refs/replace"),
             [(name, os.path.lexists(self._root / name)) for name in changed],
-            [uploaded.files.get(name) or uploaded.links.get(name) or name in uploaded for name in names],
+            [(name, name in uploaded.files, uploaded.links.get(name), name in uploaded) for name in names],
             (sorted(uploaded.excluded), uploaded.exclude_patterns),
             [(name, self._may_send(name)) for name in (*changed, *self._removed_by_commit())],
         )
@@ -287,12 +320,16 @@ class _Repository:
         changed = ids(entry for entry in (*committed, *staged) if entry.name in self._state.changed)
         shown = ids(entry for parent in earlier for entry in set(parent).symmetric_difference(committed))
         present = ids(entry for entry in (*committed, *staged) if self._prefix + entry.name in self._uploaded)
-        given = _lines(changed | shown | present)
-        lines = self._git("cat-file", "--buffer", "--batch-check=%(objectname) %(objectsize)", given=given).splitlines()
-        sizes = {blob: int(size) for blob, size in map(str.split, lines) if size != "missing"}
+        sizes = self._sizes(changed | shown | present)
         blobs = _fitting(changed, sizes, CHANGED_BYTES)
         blobs |= _fitting(shown - blobs, sizes, CHANGED_BYTES - sum(sizes[blob] for blob in blobs))
+        self._room = CHANGED_BYTES - sum(sizes[blob] for blob in blobs)
         return blobs | _fitting(present - changed - blobs, sizes, UNCHANGED_BYTES)
+
+    def _sizes(self, blobs: Iterable[str]) -> dict[str, int]:
+        """Of those blobs that the user's repository has."""
+        lines = self._git("cat-file", "--buffer", "--batch-check=%(objectname) %(objectsize)", given=_lines(blobs))
+        return {blob: int(size) for blob, size in map(str.split, lines.splitlines()) if size != "missing"}
 
     def _write_index(self, original: Path, staged: list[_Entry], blobs: set[str]) -> None:
         """An upload keeps sizes and modification times, so the index stays valid, and git in the run sees new edits."""
@@ -309,8 +346,7 @@ class _Repository:
             self._git("update-index", *options, in_original=True, GIT_INDEX_FILE=f"{self._directory}/index")
             added = self._edited(staged) if changed else []
         if added:
-            rows = (f"{entry.mode} {entry.id} {entry.stage}\t{entry.name}\0" for entry in added)
-            self._git("update-index", "-z", "--index-info", given="".join(rows))
+            self._add_to_index(added)
         if self._state.prefix and changed:
             self._announce()
         self._skip(skipped - changed)
@@ -324,6 +360,11 @@ class _Repository:
             self._warnings.append(
                 f"Warning: changed but not uploaded, so git in the run reports as deleted: {listed(withheld)}"
             )
+
+    def _add_to_index(self, entries: Iterable[_Entry]) -> None:
+        """The entries get no times and no flags."""
+        rows = (f"{entry.mode} {entry.id} {entry.stage}\t{entry.name}\0" for entry in entries)
+        self._git("update-index", "-z", "--index-info", given="".join(rows))
 
     def _announce(self) -> None:
         """Repeat `git add --intent-to-add`, whose flag a new index lacks."""
@@ -388,7 +429,11 @@ def _cached(root: Path) -> _Built:
     try:
         return msgspec.msgpack.decode(user_cache.load(_CACHE, os.fsencode(root)), type=_Built)
     except msgspec.DecodeError:
-        return _Built(b"", b"", {}, [])
+        return _Built(b"", "", {}, [], [], [], 0)
+
+
+def _with_promisors(files: dict[str, bytes]) -> dict[str, bytes]:
+    return files | {name.removesuffix("pack") + "promisor": b"" for name in files if name.endswith(".pack")}
 
 
 def _fitting(blobs: set[str], sizes: Mapping[str, int], room: int) -> set[str]:

@@ -13,6 +13,8 @@ from orch.model.run_data.names import DIRTY_SUFFIX
 
 _QUESTIONS: Final = frozenset({"check-ignore", "config", "rev-parse", "show-ref", "symbolic-ref"})
 """The commands that exit with 1 if they find nothing."""
+_STATUS_FIELDS: Final = {"1": 8, "u": 10}
+"""The fields before the path in `git status --porcelain=v2`, for a changed and for an unmerged file."""
 
 
 def checkout_of(directory: Path) -> Path | None:
@@ -68,6 +70,10 @@ class GitState(NamedTuple):
     """The names in the index. A submodule is one name."""
     changed: set[str]
     """Tracked files of the whole repository that differ from the commit. Untracked files do not count."""
+    edited: dict[str, tuple[str, str]]
+    """For each of those that is modified against the index, the mode and the object that the index has."""
+    only_edited: set[str]
+    """Those of `edited` that are in the index as in the commit."""
 
     @property
     def label(self) -> str:
@@ -80,8 +86,16 @@ def state_of(root: Path) -> GitState | None:
     tracked = git_names(root, "ls-files", "-z") if commit else None
     if not tracked:
         return None
-    status = git_names(root, "status", "--porcelain", "-z", "--untracked-files=no", "--no-renames") or ()
+    status = git_names(root, "status", "--porcelain=v2", "-z", "--untracked-files=no", "--no-renames") or ()
     prefix = os.fsdecode(git(root, "rev-parse", "--show-prefix") or b"").removesuffix("\n")
-    paths = [os.fsdecode(line[3:]) for line in status]
-    changed = {path.removeprefix(prefix) if path.startswith(prefix) else f"../{path}" for path in paths}
-    return GitState(commit, prefix, list(map(os.fsdecode, tracked)), changed)
+    state = GitState(commit, prefix, os.fsdecode(b"\0".join(tracked)).split("\0"), set(), {}, set())
+    for line in map(os.fsdecode, status):
+        if count := _STATUS_FIELDS.get(line[0]):
+            *fields, path = line.split(" ", count)
+            name = path.removeprefix(prefix) if path.startswith(prefix) else f"../{path}"
+            state.changed.add(name)
+            if fields[1].endswith("M"):
+                state.edited[name] = fields[4], fields[7]
+            if fields[1] == ".M":
+                state.only_edited.add(name)
+    return state

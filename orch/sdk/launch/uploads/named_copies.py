@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Mapping
 from contextlib import suppress
 from typing import Final
@@ -45,9 +45,14 @@ def named_copies(sizes: Mapping[str, int], versions: Mapping[int, str], *, margi
 
     Only sizes are compared, since the lists of the versions' files may be larger than the upload.
     """
-    totals: Counter[str] = Counter()
+    if not versions:
+        return {}
+    by_directory: defaultdict[str, int] = defaultdict(int)
     for name, size in sizes.items():
-        for path in {name, *parents(name)}:
+        by_directory[name[: name.rfind("/") + 1]] += size
+    totals = Counter({name: size for name, size in sizes.items() if size >= MIN_BYTES})
+    for directory, size in by_directory.items():
+        for path in parents(directory):
             totals[path] += size
     copies: dict[str, str] = {}
     for path in sorted(totals, key=len):

@@ -8,6 +8,7 @@ import pytest
 
 from orch.sdk.launch.uploads import git_history
 from orch.sdk.launch.uploads.git_directory import git_directory, public_url
+from orch.sdk.launch.uploads.git_history import history_of
 from orch.sdk.launch.uploads.git_state import state_of
 from orch.sdk.launch.uploads.project_files import survey
 from orch.task.repository import attach
@@ -231,6 +232,39 @@ def test_a_cached_repository_follows_each_change(repository, tmp_path):
         shell(repository, step)
         assert_same(repository, as_in_a_run(repository, tmp_path / str(number)))
     assert b"old content" not in stored(as_in_a_run(repository, tmp_path / "excluded", ["a.py"]))
+
+
+@pytest.mark.parametrize("top", ["", "a"])
+def test_an_edit_only_adds_to_the_cached_repository(repository, tmp_path, monkeypatch, top):
+    monkeypatch.setattr("orch.sdk.launch.uploads.git_directory.UNCHANGED_BYTES", 0)
+    monkeypatch.setattr("orch.sdk.launch.uploads.git_directory.CHANGED_BYTES", 50)
+    commit(repository, "more", {"a/one": "first", "a/two": "second", "a/staged": "third", "a/large": "large" * 9})
+    commit(repository, "last", {"a0": "1"})
+    root = repository / top
+    shell(repository / "a", "printf staged >staged; git add staged")
+    fills = calls_to(monkeypatch, "orch.sdk.launch.uploads.git_directory.history_of", history_of)
+    steps = {
+        "true": 1,
+        "cp -p one ../../time; printf FIRST >one; touch -r ../../time one": 1,
+        "echo again >>one; chmod +x two": 1,
+        "echo again >>staged": 1,
+        "printf first >one": 2,
+        "rm two": 3,
+    }
+    for number, (step, count) in enumerate(steps.items()):
+        shell(repository / "a", step)
+        remote = as_in_a_run(root, tmp_path / str(number))
+        assert len(fills) == count, step
+        for command in ("diff --relative", "diff --cached --relative", "status --short ."):
+            assert git(remote, *command.split()) == git(root, *command.split()), step
+    shell(repository / "a", "echo beyond the limit >>large")
+    assert b"largelarge" not in stored(as_in_a_run(root, tmp_path / "large"))
+
+
+def calls_to(monkeypatch, name, function):
+    calls = []
+    monkeypatch.setattr(name, lambda *arguments: calls.append(arguments) or function(*arguments))
+    return calls
 
 
 def test_a_cached_repository_saves_work_and_repeats_its_warnings(repository, tmp_path, monkeypatch, caplog):
