@@ -22,7 +22,7 @@ SMALL_RUNS = (
     "chunk_index --gigabytes 200 --generation-gigabytes 150 --migration-gigabytes 20",
     "overload --hosts 20 --only both --loads 3 --seconds 4 --capacity-seconds 4 --percent 100",
     "gang_restart --restarts 1",
-    "edit_loop --files 50 --edits 1",
+    "edit_loop --files 50 --edits 1 --large 50 --runs 1",
     "warm_starts --turns 1 --calls 1 --scripts 1",
     "waits --only dev,rollout,serve,lists --jobs 20 --systems orch",
     "run_data --checkpoint-mib 32 --dataset-mib 32 --input-mib 32 --files 200 --many-files 400",

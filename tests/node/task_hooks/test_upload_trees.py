@@ -101,7 +101,7 @@ def rename(source, target):
     "script",
     nothing="true",
     edits="echo more >> main.py; echo new > a/b/new; mkdir e; echo new > e/new; echo new > ../home",
-    an_edit_with_the_same_size_and_time="cp -p a/one ../../tmp; printf modified 1<> a/one; touch -r ../../tmp/one a/one",
+    an_edit_of_equal_size_and_time="cp -p a/one ../../tmp; printf modified 1<> a/one; touch -r ../../tmp/one a/one",
     opening_for_writing="true 1<> main.py; chmod 600 a/one; touch d/three",
     deletions="rm -r main.py a/b out/config",
     a_directory_that_is_made_again="rm -r a; mkdir -p a/b; echo new > a/b/new",
@@ -143,7 +143,7 @@ def test_a_tree_serves_an_upload_that_differs_by(node, removed, added):
     assert (is_shared(task), len(node.trees())) == (True, 1)
     assert seen_by(task) == seen_by(node.start(upload, shares=False))
     assert (seen_by(running), (running.code / "d/three").stat().st_ctime_ns) == before
-    assert not os.path.exists(TaskOverlay(task.context.directory).upper / "local/code/many")
+    assert not (TaskOverlay(task.context.directory).upper / "local/code/many").exists()
     task.write({"result": "1"})
     task.exit()
     assert (node.results()[1], node.results()[0][FileRole.LEFT_CHANGED]) == ({"result": "1"}, [])
@@ -243,7 +243,7 @@ def test_a_disk_that_is_itself_an_overlay_can_have_none(node, tmp_path):
     for name in ("lower", "upper", "work", "disk"):
         (tmp_path / name).mkdir()
     mounts.mount_overlay(*(tmp_path / name for name in ("lower", "upper", "work", "disk")))
-    assert (task_overlay.works_in(tmp_path / "disk"), os.listdir(tmp_path / "disk")) == (False, [])
+    assert (task_overlay.works_in(tmp_path / "disk"), list((tmp_path / "disk").iterdir())) == (False, [])
 
 
 def test_the_file_api_shows_a_finished_task_as_it_ended_and_never_its_secrets(node, runs):
@@ -255,7 +255,7 @@ def test_the_file_api_shows_a_finished_task_as_it_ended_and_never_its_secrets(no
     assert (task.context.directory / "secrets/token").read_text() == "secret"
     assert files.list(".main.layers/upper/secrets") == []
     shell(task, f"rm main.py; {rename('d', 'e')}; ln -s ../../secrets/token link; ln -s ../../../alloc/data data")
-    names = sorted(os.listdir(task.code))
+    names = sorted(path.name for path in task.code.iterdir())
     with pytest.raises(UserError, match="secrets"):
         list(files.read("main/local/code/link"))
     task.exit()
@@ -288,7 +288,7 @@ def test_a_namespace_keeps_its_last_used_trees(node, runs, monkeypatch):
     for project in "abac":
         node.start({f"{project}/{path}": text for path, text in UPLOAD.items()}).hook.close()
     assert runs.trees.limit_uploads(1 << 30) == sum(measure(str(tree)).bytes for tree in node.trees())
-    assert sorted(name for tree in node.trees() for name in os.listdir(tree / "local/code")) == ["a", "c"]
+    assert sorted(path.name for tree in node.trees() for path in tree.glob("local/code/*")) == ["a", "c"]
 
 
 def test_what_a_task_writes_counts_once_as_its_use_of_the_disk(node):
