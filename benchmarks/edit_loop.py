@@ -31,7 +31,6 @@ from benchmarks.support import add_only, argument_parser, report
 from benchmarks.warm_starts import ORCH, THIS, output_of
 from tests.support.ports import free_port
 
-
 SMALL = 10
 
 

@@ -8,7 +8,8 @@ log only grows, so content-defined chunks would find the same duplicates at the 
 - Cut (`cuts.py`, `saves.py`): all ranks list their files between two saves, and confirm the listing after a barrier.
 - Judge (`lineage.py`, `model/run_data/generations.py`): a part records its origin and any suspicion. A guess only
   orders the generations, and the last good generation always stays.
-- Restore (`restore_plan.py`, `own_files.py`): the node tries the generations in that order.
+- Restore (`restore_plan.py`, `own_files.py`): the node tries the generations in that order. `upload_trees.py` says
+  which uploaded files come from a shared tree.
 - Commit (`rules.py`, `core/state/apply/run_data.py`): the leader has seen every chunk durable. A generation exists once
   all ranks have committed.
 - Fetch (`swarm.py`, `tracker.py`): each chunk travels down its own tree of the fetching nodes. The leader knows nodes

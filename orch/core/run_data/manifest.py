@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from enum import Enum, IntEnum, StrEnum, auto
+from itertools import batched
 from typing import Final, TypeAlias
 
 import msgspec
@@ -24,7 +25,8 @@ PACKED_BYTES: Final = 1 << 20
 """Files below this size share chunks."""
 JOURNALS: Final = (b"-wal", b"-shm")
 """What SQLite appends to a database's name in WAL mode. Only a rank that writes gets a rollback journal."""
-_BAD_COMPONENTS: Final = frozenset({b"", b".", b".."})
+_BAD_PARTS: Final = (b"//", b"/./", b"/../", b"\0")
+_CHECKED_AT_ONCE: Final = 1000
 
 Awaited: TypeAlias = tuple[tuple[bytes, ...], ...]
 """Groups of paths with `N` for each number. A new save writes a file of each group."""
@@ -311,15 +313,21 @@ def decode(data: bytes) -> Manifest:
 
 def _check(manifest: Manifest) -> None:
     """The files that are left on a node are only shown, and never written."""
-    for entry in manifest.of(*WITH_CONTENT, FileRole.DELETED):
-        if b"\0" in entry.path or b"\0" in entry.target or not _BAD_COMPONENTS.isdisjoint(entry.path.split(b"/")):
-            raise BadRequest(f"the manifest has the invalid path {entry.path!r:.200}")
+    for entries in batched(manifest.of(*WITH_CONTENT, FileRole.DELETED), _CHECKED_AT_ONCE, strict=False):
+        if _has_invalid_path(entries):
+            invalid = next(entry for entry in entries if _has_invalid_path([entry]))
+            raise BadRequest(f"the manifest has the invalid path {invalid.path!r:.200}")
     for entry in manifest.stored_entries:
         blocks = -(-(entry.offset + entry.size) // CHUNK_BYTES)
         if entry.size < 0 or entry.offset < 0 or len(entry.chunks) != blocks * DIGEST_BYTES:
             raise BadRequest(f"the manifest's chunks do not match the size of {entry.path!r:.200}")
         if not 0 <= entry.mode <= 0o7777 or not 0 <= entry.uid | entry.gid < 1 << 32:
             raise BadRequest(f"the manifest has an invalid mode or owner for {entry.path!r:.200}")
+
+
+def _has_invalid_path(entries: Sequence[Entry]) -> bool:
+    paths = b"/%s/" % b"/".join([entry.path for entry in entries])
+    return any(part in paths for part in _BAD_PARTS) or b"\0" in b"".join([entry.target for entry in entries])
 
 
 def merge(ranks: Sequence[Manifest]) -> Manifest:

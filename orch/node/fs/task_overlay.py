@@ -37,8 +37,14 @@ _LOCK: Final = threading.RLock()
 
 
 class _Names(NamedTuple):
+    """Of a directory of the upper layer. `of_tree` is empty unless it shows the tree's directory of the same path."""
+
     of_tree: frozenset[bytes] = frozenset()
     of_layer: frozenset[bytes] = frozenset()
+
+    def has_touched(self, name: bytes) -> bool:
+        """The layer alone cannot tell, because a deleted file that the tree lacks leaves no trace there."""
+        return name in self.of_layer or name not in self.of_tree
 
 
 @final
@@ -134,34 +140,34 @@ class TaskOverlay:
             yield view and Confined(f"/proc/self/fd/{view.fd}")
 
     def touched(self) -> Callable[[bytes], bool]:
-        """A test that is false only for a path which shows the tree's entry, with nothing changed at or below it.
-
-        The upper layer alone cannot tell, because a deleted file that the tree lacks leaves no trace there.
-        """
+        """A test that is false only for a path at and below which all is as in the tree."""
         upper = self.upper
         if upper is None:
             return lambda _: True
         layer, tree = Confined(upper, follow=False), Confined(self._tree(), follow=False)
 
         @cache
-        def merged(directory: bytes) -> _Names:
-            """Empty unless the directory shows the tree's directory of the same path."""
-            parent, _, name = directory.rpartition(b"/")
-            if len(directory) > MAX_PATH_BYTES or (directory and name not in merged(parent).of_tree):
+        def names_in(directory: bytes) -> _Names | None:
+            """None for a directory that is not touched."""
+            if len(directory) > MAX_PATH_BYTES:
                 return _Names()
-            with suppress(OSError, EscapesDirectory), tree.directory(os.fsdecode(directory)) as lower:
-                of_tree = frozenset(map(os.fsencode, lower.names()))
-                if directory and name not in merged(parent).of_layer:
-                    return _Names(of_tree)
-                with layer.directory(os.fsdecode(directory)) as opened:
-                    if not _is_replacing(opened):
-                        return _Names(of_tree, frozenset(map(os.fsencode, opened.names())))
+            if directory:
+                parent, _, name = directory.rpartition(b"/")
+                siblings = names_in(parent)
+                if siblings is None or not siblings.has_touched(name):
+                    return None
+                if name not in siblings.of_tree:
+                    return _Names()
+            path = os.fsdecode(directory)
+            with suppress(OSError, EscapesDirectory), tree.directory(path) as lower, layer.directory(path) as own:
+                if not _is_replacing(own):
+                    return _Names(*(frozenset(map(os.fsencode, one.names())) for one in (lower, own)))
             return _Names()
 
         def is_touched(path: bytes) -> bool:
             directory, _, name = path.rpartition(b"/")
-            names = merged(directory)
-            return name not in names.of_tree or name in names.of_layer
+            names = names_in(directory)
+            return names is not None and names.has_touched(name)
 
         return is_touched
 

@@ -308,7 +308,7 @@ class Restore:
         if not (is_first and upload_tree.may_have_tree(context)):
             return None
         trees = upload_tree.UploadTrees(context, self._transfer, ownership_of(context), partial(self._fetching, "tree"))
-        with trees.holding(self._input[0], tree.overlay(upload, Manifest())) as match:
+        with trees.holding(self._input[0], {entry.path: entry for entry in upload.entries}) as match:
             if match is None:
                 return None
             layer = upload_trees.layer_over(match.contents, match.equal, entries, self._paths.roots)

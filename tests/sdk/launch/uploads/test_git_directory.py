@@ -241,7 +241,7 @@ def test_an_edit_only_adds_to_the_cached_repository(repository, tmp_path, monkey
     commit(repository, "more", {"a/one": "first", "a/two": "second", "a/staged": "third", "a/large": "large" * 9})
     commit(repository, "last", {"a0": "1"})
     root = repository / top
-    shell(repository / "a", "printf staged >staged; git add staged")
+    shell(repository / "a", "printf staged >staged; git add staged; git config diff.autoRefreshIndex false")
     fills = calls_to(monkeypatch, "orch.sdk.launch.uploads.git_directory.history_of", history_of)
     steps = {
         "true": 1,
@@ -256,7 +256,7 @@ def test_an_edit_only_adds_to_the_cached_repository(repository, tmp_path, monkey
         remote = as_in_a_run(root, tmp_path / str(number))
         assert len(fills) == count, step
         for command in ("diff --relative", "diff --cached --relative", "status --short ."):
-            assert git(remote, *command.split()) == git(root, *command.split()), step
+            assert git(remote, *command.split()) == git(root, "--no-optional-locks", *command.split()), step
     shell(repository / "a", "echo beyond the limit >>large")
     assert b"largelarge" not in stored(as_in_a_run(root, tmp_path / "large"))
 
