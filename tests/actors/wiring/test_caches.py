@@ -8,6 +8,8 @@ from orch.actors.wiring.caches import TaskCaches
 
 
 class Cache:
+    tree_budget = 8
+
     def __init__(self, name):
         self.name, self.retired = name, []
         self.retire = self.retired.extend
@@ -16,6 +18,9 @@ class Cache:
         return (self.name,)
 
     report = trim
+
+    def limit_uploads(self, budget):
+        return budget - 1
 
     def mounted(self):
         return (f"mounted {self.name}",)
@@ -35,6 +40,7 @@ def test_orders_and_reports(has_python):
     runtime = SimpleNamespace(uploads=uploads, inputs=inputs, runners=lambda: [runner])
     caches = TaskCaches(packages if has_python else None, runtime)
     assert set(caches.trim(0)) == {"uploads", "inputs", "mounted inputs", *["packages"] * has_python}
+    assert uploads.tree_bytes == 7
     caches.follow(SimpleNamespace(retire=["old"], fail=["greedy"]))
     assert uploads.retired == inputs.retired == ["old"]
     assert (packages.retired, failed) == ((["old"], ["greedy"]) if has_python else ([], []))

@@ -6,6 +6,7 @@ import os
 import stat
 import subprocess
 from pathlib import Path
+from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -20,9 +21,11 @@ from orch.node.fs.disk_space import deleted_bytes, measure
 from orch.node.fs.files import AllocFiles
 from orch.node.fs.task_overlay import TaskOverlay
 from orch.node.run_data.host import input_trees
+from orch.node.run_data.host.cache import UploadCache
 from orch.node.run_data.host.scanner import Scanner
 from orch.node.run_data.tasks import restore
 from orch.node.state.context import SetupFailed
+from orch.node.watchers.disk.scratch import clear_scratch
 from tests.node.task_hooks.runs import CHECKPOINT, OUTPUT, text_files
 from tests.support.cases import cases
 from tests.support.disk import unmount_all
@@ -289,6 +292,23 @@ def test_a_namespace_keeps_its_last_used_trees(node, runs, monkeypatch):
         node.start({f"{project}/{path}": text for path, text in UPLOAD.items()}).hook.close()
     assert runs.trees.limit_uploads(1 << 30) == sum(measure(str(tree)).bytes for tree in node.trees())
     assert sorted(path.name for tree in node.trees() for path in tree.glob("local/code/*")) == ["a", "c"]
+
+
+def test_the_trees_take_their_room_from_the_cache_of_chunks(tmp_path):
+    cache, chunks = UploadCache(tmp_path, 3 << 12), [bytes([number]) * 4096 for number in range(3)]
+    cache.tree_bytes = 1 << 12
+    for chunk in chunks:
+        cache.write(tmp_path / "team", digest_of(chunk), chunk)
+    assert [cache.read(tmp_path / "team", digest_of(chunk)) for chunk in chunks] == [None, *chunks[1:]]
+
+
+def test_a_task_that_has_lost_its_scratch_files_shows_no_file_of_the_tree(node):
+    node.start({**UPLOAD, "gone": "of another upload"})
+    task = node.start()
+    task.hook.close()
+    directories = task.alloc.directories
+    clear_scratch(SimpleNamespace(context=task.alloc, folders=directories, tasks=["main"]))
+    assert [one.name for one in AllocFiles(directories.root, ["main"]).list("main/local/code")] == ["c"]
 
 
 def test_what_a_task_writes_counts_once_as_its_use_of_the_disk(node):

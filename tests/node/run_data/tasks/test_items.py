@@ -50,6 +50,7 @@ class Node(Memory):
             directory=root,
             files=Confined(root, follow=False),
             has_own_root=True,
+            is_isolated_process=True,
             user="",
             effective_user="",
             grants={},

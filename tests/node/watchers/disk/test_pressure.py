@@ -11,6 +11,7 @@ from orch.core.lifecycle.disk_pressure import Change, MountedInput, Pressure
 from orch.model.jobs.policies import EphemeralDisk
 from orch.model.tenants.shares import Pool
 from orch.model.util.sizes import MIB
+from orch.node.fs.alloc_dir import AllocDir
 from orch.node.fs.disk_space import Access, Space, Use
 from orch.node.watchers import giving_way
 from orch.node.watchers.disk import disk_watch, leftovers
@@ -101,7 +102,7 @@ class Runner:
             group=SimpleNamespace(ephemeral_disk=disk, tasks=(), volumes={}), fills_disk=False
         )
         self.state = SimpleNamespace(finished_at=0, note=lambda task, event: self.notes.append(event))
-        self.folders = SimpleNamespace(root=Path(name))
+        self.folders, self.tasks = AllocDir(Path(name)), ()
 
     def running_tasks(self):
         return ["main"] * self.is_active

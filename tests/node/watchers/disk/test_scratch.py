@@ -4,6 +4,7 @@ from types import SimpleNamespace
 
 from orch.core.lifecycle.events import STORE_FAILURE, STORE_RECOVERED
 from orch.model.allocs.alloc import TaskEvent, TaskState
+from orch.node.fs.alloc_dir import AllocDir
 from orch.node.watchers.disk.scratch import clear_scratch, has_unstored_files
 from tests.support.cases import cases
 from tests.support.state_commands import make_job
@@ -17,7 +18,7 @@ def runner(root, options, disk=None, *, has_run=True, events=()):
     (group,) = make_job(TaskGroups=[{"Name": "api", "Tasks": [task], "EphemeralDisk": disk}]).task_groups
     return SimpleNamespace(
         context=SimpleNamespace(group=group),
-        folders=SimpleNamespace(root=root),
+        folders=AllocDir(root),
         tasks={"main": None},
         task_contexts={"main": SimpleNamespace(has_run=has_run, task=group.tasks[0])},
         state=SimpleNamespace(
