@@ -137,7 +137,7 @@ class TaskOverlay:
                         view = stack.enter_context(handles.Handle.directory(str(point)))
                     finally:
                         mounts.unmount(point)  # the mount lives on in the handle
-            yield view and Confined(f"/proc/self/fd/{view.fd}")
+            yield Confined(f"/proc/self/fd/{view.fd}") if view else None
 
     def touched(self) -> Callable[[bytes], bool]:
         """A test that is false only for a path at and below which all is as in the tree."""

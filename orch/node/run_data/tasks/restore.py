@@ -82,6 +82,8 @@ class Restore:
         self._transfer = transfer
         self._paths = paths_of(context.task)
         self._cache = context.shared.uploads
+        self._input: Generation = ()
+        """The upload's record, if the job has one."""
         self._earlier: tree.Baseline | None = None
         """The baseline of a task that goes back."""
         self._cleared: earlier_attempt.Cleared | None = None
