@@ -8,7 +8,6 @@ import logging
 import os
 import sys
 from collections.abc import Callable, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, Final, NamedTuple, cast
 
@@ -402,11 +401,10 @@ class RunOptions:
             plan["saving"] = SAVING
         entries = {**entries, **environment.packages.outside}
         needed += tuple(environment.packages.paths)
-        with ThreadPoolExecutor(1) as pool:  # git looks at each file too, and can do so on another core
-            asking = pool.submit(git_state.state_of, self.root) if self.uploads_directory else None
+        with git_state.asking(self.root if self.uploads_directory else None) as state:
             tree, entries, plan["upload"] = self._selection(needed, entries, _checkpoint_of(kept, plan))
         warn_of_named_copies(client, namespace, tree)
-        git = asking.result() if asking else None
+        git = state.result()
         repository = git_directory(self.root, git, tree) if git else {}
         if git:  # a run whose modules are not those of the commit has a dirty commit
             git = git._replace(changed={*git.changed, *upload.differing_sources(self.root, entries)})

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import os
 import subprocess
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -78,6 +80,13 @@ class GitState(NamedTuple):
     @property
     def label(self) -> str:
         return self.commit + DIRTY_SUFFIX * bool(self.changed)
+
+
+@contextmanager
+def asking(root: Path | None) -> Iterator[Future[GitState | None]]:
+    """`state_of` in the background. Git looks at each file, and can do so on another core than the caller's scan."""
+    with ThreadPoolExecutor(1) as pool:
+        yield pool.submit(lambda: state_of(root) if root else None)
 
 
 def state_of(root: Path) -> GitState | None:
