@@ -110,7 +110,7 @@ def list_all(call: Call) -> None:
     with call.trying("Error: cannot list the endpoints"):
         found = call.send(api.get_endpoints())
     if not call.prints_data(found):
-        rows = [(one["Name"], one["State"], _replicas(one), next(iter(one["URLs"] or ()), "")) for one in found]
+        rows = [(one["Name"], one["JobState"], _replicas(one), next(iter(one["URLs"] or ()), "")) for one in found]
         call.say(table([("Name", "State", "Replicas", "URL"), *rows]) if rows else "No endpoints")
 
 
@@ -123,11 +123,10 @@ def status(call: Call) -> None:
     if call.prints_data({**found, "Tokens": tokens}):
         return
     points = found["Points"] or ()
-    state = call.optional(api.get_state_job(found["Name"]))
-    cause = one_line(state["Cause"]) if state else ""
+    cause = one_line(found["Cause"])
     rows = [
         ("Name", found["Name"]),
-        ("State", found["State"]),
+        ("State", found["JobState"]),
         *([("Cause", cause)] if cause else []),
         *(("URL", url) for url in found["URLs"] or ()),
         ("Replicas", _replicas(found)),

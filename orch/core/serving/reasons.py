@@ -4,20 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from orch.core.job_state.releases import release_state
 from orch.core.serving.autoscale import Replicas
 from orch.core.serving.releases import drain_timeout, is_draining
 from orch.core.state.snapshot import Snapshot
 from orch.core.watchers.rollout import is_healthy
 from orch.model.allocs.alloc import FAILED, PENDING, Allocation
 from orch.model.jobs.job import Job
-from orch.model.jobs.releases import releases_of
-from orch.model.scheduling.deployment import FAILED as DEPLOYMENT_FAILED
+from orch.model.jobs.state import Verdict
 from orch.model.spec.files.durations import format_duration
 from orch.task.pasting import shell_command
 
 
 def state_name(state: Snapshot, job: Job, replicas: Replicas) -> str:
-    """The endpoint's state in one word. An endpoint with only sick replicas is `starting`, and `sickness` explains."""
+    """What a request meets now. An endpoint with only sick replicas is `starting`, and `sickness` explains."""
     if job.stop:
         return "stopped"
     if release_failure(state, job, replicas):
@@ -59,16 +59,12 @@ def sickness(job: Job, replicas: Replicas) -> str:
 
 def release_failure(state: Snapshot, job: Job, replicas: Replicas) -> str:
     """Says that the current release has failed, and that no replica serves; otherwise empty."""
-    deployment = state.latest_deployment(job.namespace, job.id)
-    if job.stop or replicas.healthy or deployment is None or deployment.status != DEPLOYMENT_FAILED:
+    if replicas.healthy:
         return ""
-    release = releases_of(job, state.job_versions(job.namespace, job.id))[0]
-    if release.is_stable or not release.includes(deployment.job_version, deployment.job_create_index):
+    release = release_state(state, job)
+    if release.verdict is not Verdict.FAILED or not release.is_in_force:
         return ""
-    return (
-        f"the last deployment has failed ({deployment.status_description}): "
-        f"see `{shell_command('orch job status', job.id)}`"
-    )
+    return f"the last deployment has failed ({release.cause}): see `{shell_command('orch job status', job.id)}`"
 
 
 def _reasons(state: Snapshot, job: Job, replicas: Replicas) -> Iterator[str]:

@@ -23,7 +23,7 @@ class ServedRelease(TypedDict, total=False):
 
 
 class EndpointStatus(TypedDict, total=False):
-    """An endpoint's status. `state` is `stopped`, `sleeping`, `failed`, `starting` or `ready`."""
+    """An endpoint's status. `state` is what a request meets: `stopped`, `sleeping`, `failed`, `starting` or `ready`."""
 
     Namespace: str
     Name: str
@@ -43,6 +43,8 @@ class EndpointStatus(TypedDict, total=False):
     Points: list[LoadPoint] | None
     WaitReason: str
     Serving: list[ServedRelease] | None
+    JobState: str
+    Cause: str
 
 
 class EndpointTokenInfo(TypedDict, total=False):

@@ -82,7 +82,10 @@ class ServedRelease(Record, omit_defaults=False):
 
 
 class EndpointStatus(Record, omit_defaults=False):
-    """An endpoint's status. `state` is `stopped`, `sleeping`, `failed`, `starting` or `ready`."""
+    """An endpoint's status. `state` is what a request meets: `stopped`, `sleeping`, `failed`, `starting` or `ready`.
+
+    `job_state` and `cause` are those of the job's state record, which every list shows.
+    """
 
     namespace: str
     name: str
@@ -106,6 +109,8 @@ class EndpointStatus(Record, omit_defaults=False):
     """Why the `waiting` requests wait."""
     serving: tuple[ServedRelease, ...] = ()
     """Newest first. A sleeping endpoint has the release that a request would wake."""
+    job_state: str = ""
+    cause: str = ""
 
 
 class EndpointTokenInfo(Record, omit_defaults=False):

@@ -34,7 +34,10 @@ class EndpointHandle:
     job: JobHandle
 
     def status(self) -> dict[str, Any]:
-        """`State` (`ready`, `starting`, `sleeping`, `failed`, `stopped`), `URLs`, `Count`, `Problems` and `Points`."""
+        """`JobState` and `Cause` as in `orch ls`, `URLs`, `Count`, `Problems` and `Points`.
+
+        `State` is what a request meets: `ready`, `starting`, `sleeping`, `failed` or `stopped`.
+        """
         return dict(self._status())
 
     def _status(self, *, sync: bool = False) -> responses.EndpointStatus:

@@ -43,8 +43,9 @@ def test_a_served_program_responds_to_a_token_until_that_token_is_revoked(member
     # Until the ingress reports on the replica, the state is that of its node. The first report may still say 0.
     reports = world.parts.server.endpoints.reports
     wait_until(lambda: reports[1].ready.get(f"/{member.namespace}/chat") == 1)
+    wait_until(lambda: json.loads(member("status -json chat").out)["State"] == "running")
     assert rows(member("endpoint list").out) == [
-        {"Name": "chat", "State": "ready", "Replicas": "1 of 1 (1..1)", "URL": url}
+        {"Name": "chat", "State": "running", "Replicas": "1 of 1 (1..1)", "URL": url}
     ]
     assert fields(member("job status chat").out)["URL"] == url
     assert "URL" not in fields(member("job status chat", program="nomad").out)
@@ -52,7 +53,7 @@ def test_a_served_program_responds_to_a_token_until_that_token_is_revoked(member
     token, other = (member(f"endpoint token chat {name}").out.strip() for name in ("app", ""))
     assert (status_of(url), status_of(url, token)) == (401, 200)
     shown = member("endpoint status chat").out
-    assert (fields(shown)["State"], fields(shown)["URL"]) == ("ready", url) and "\napp " in shown
+    assert (fields(shown)["State"], fields(shown)["URL"]) == ("running", url) and "\napp " in shown
     member("endpoint revoke chat app")
     assert (status_of(url, token), status_of(url, other)) == (401, 200)
     assert len(json.loads(member("endpoint status -json chat").out)["Tokens"]) == 1
@@ -177,10 +178,9 @@ def described(monkeypatch, cause="", **fields):
     """The endpoint `chat` of a cluster that is not asked."""
     counts = dict.fromkeys(("Healthy", "Count", "MinReplicas", "MaxReplicas", "Open", "Waiting"), 0)
     status = {"Name": "chat", "State": "ready", "URLs": ["https://chat"], "Check": "", "Points": None, "Problems": None}
-    defaults = {"NeedsToken": False, "HasClusterCertificate": True}
+    defaults = {"NeedsToken": False, "HasClusterCertificate": True, "JobState": "degraded", "Cause": cause}
     respond(monkeypatch, "/v1/endpoint/chat", status | counts | defaults | fields)
     respond(monkeypatch, "/v1/endpoint/chat/tokens", [])
-    respond(monkeypatch, "/v1/state/job/chat", {"Cause": cause})
 
 
 @cases(
@@ -206,7 +206,7 @@ def test_status_sums_the_last_hour_and_says_what_serves_and_why_requests_wait(ru
     described(monkeypatch, "the release of version 4 has failed", Points=points, Serving=serving, **load, **counts)
     assert fields(run("endpoint", "status", "chat").out) == {
         "Name": "chat",
-        "State": "ready",
+        "State": "degraded",
         "Cause": "the release of version 4 has failed",
         "URL": "https://chat",
         "Replicas": "1 of 2 (0..8)",

@@ -11,13 +11,17 @@ from typing import Any, Final
 import msgspec
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
+from msgspec.structs import replace
 
 from orch.common.protocols import to_server
 from orch.core.acl.principals import is_on
 from orch.core.acl.run_owners import endpoint_secret, owner_token
+from orch.core.acl.visible import state_for
+from orch.core.job_state.condition import cause_of
 from orch.core.operations.endpoints import CreateEndpointToken, RevokeEndpointToken, find_endpoint
 from orch.core.operations.sizes import check_size
 from orch.model.errors import BadRequest, OrchError
+from orch.model.jobs.state import State
 from orch.model.record import Record
 from orch.model.serving.endpoint_load import EndpointQuery, EndpointStatus, EndpointTokenInfo, IngressInfo
 from orch.model.spec.intake.networks import BRIDGE
@@ -25,8 +29,11 @@ from orch.model.work import WorkClass
 from orch.server.api.connections.tls import files_of
 from orch.server.api.http import permissions
 from orch.server.api.http.idempotency import name_of
+from orch.server.api.http.lists import in_time_slices
 from orch.server.api.http.query import Query
 from orch.server.api.http.routes import call
+from orch.server.api.runs.labels import may_see_exceptions
+from orch.server.api.summaries.jobs import job_condition
 from orch.server.server import Server
 
 READ: Final = permissions.READ_JOB
@@ -71,6 +78,16 @@ async def settled_status(read: Callable[[], Awaitable[EndpointStatus]]) -> Endpo
     return status
 
 
+async def _with_job_state(server: Server, query: Query, status: EndpointStatus) -> EndpointStatus:
+    state = state_for(server.replica.store.lasting(), query.principal, READ.shows)
+    if (job := state.job(status.namespace, status.name)) is None:  # purged since the leader has described it
+        return replace(status, job_state=State.STOPPED)
+    now = time.time_ns()
+    found = await in_time_slices(job_condition(state, job, now))
+    cause = cause_of(state, found, now, with_exception=may_see_exceptions(query, job))
+    return replace(status, job_state=found.state, cause=cause)
+
+
 @call("/v1/ingress", methods=("GET",), needs=READ, gives=IngressInfo)
 async def show_ingress(server: Server, query: Query) -> Any:
     """What the cluster offers to endpoints."""
@@ -88,7 +105,8 @@ async def list_endpoints(server: Server, query: Query) -> Any:
     if not server.state().endpoints():
         return []
     found = await server.rpc.call(to_server.ENDPOINTS, EndpointQuery(namespace=query.namespaces or ""))
-    return msgspec.to_builtins([one for one in found if query.principal.acl.allows(one.namespace, *READ.shows)])
+    visible = (status for status in found if query.principal.acl.allows(status.namespace, *READ.shows))
+    return msgspec.to_builtins([await _with_job_state(server, query, status) for status in visible])
 
 
 @call(
@@ -106,7 +124,7 @@ async def show_endpoint(server: Server, query: Query) -> Any:
 
     async def read() -> EndpointStatus:
         (status,) = await server.rpc.call(to_server.ENDPOINTS, EndpointQuery(query.namespace, query.path["name"]))
-        return status
+        return await _with_job_state(server, query, status)
 
     if not query.flag("sync"):
         return msgspec.to_builtins(await read())
