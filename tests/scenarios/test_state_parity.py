@@ -16,7 +16,7 @@ from tests.support.history import batch, world_of
 from tests.support.history import short_rounds as short_rounds
 from tests.support.serving import endpoint_job
 from tests.support.wait import wait_until
-from tests.support.webhook_receiver import receiver as receiver
+from tests.support.webhook_receiver import receiving
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(not BINARY, reason="Chromium is not installed")]
 
@@ -43,6 +43,8 @@ EVENTS = {
     State.FAILED: "failed",
 }
 """The states that webhooks hear of."""
+HOOKS = ("before", "after")
+"""One webhook accepts its notifications before garbage collection, and the other only afterwards."""
 COLLECTED = (State.SUCCEEDED, State.FAILED, State.STOPPED, State.UNKNOWN)
 
 
@@ -51,7 +53,7 @@ def id_of(state):
 
 
 def submit(world, state, script=SLEEP, **fields):
-    notify = {"Orch": {"Notify": [f"hook:{EVENTS[state]}"]}} if state in EVENTS else {}
+    notify = {"Orch": {"Notify": [f"{hook}:{EVENTS[state]}" for hook in HOOKS]}} if state in EVENTS else {}
     world.submit(batch(id_of(state), script, **notify, **fields))
 
 
@@ -117,7 +119,14 @@ def shown_by_cli(jobs, world, run):
     return {state: (rows[job.id]["State"], rows[job.id]["Cause"]) for state, job in jobs.items()}
 
 
-def shown_by_webhook(jobs, receiver):
+def shown_by_endpoint_list(world, run):
+    (row,) = json.loads(run("endpoint", "list", "-address", world.address, "-json").out)
+    return row["JobState"], row["Cause"]
+
+
+def shown_by_webhook(jobs, world, hook, receiver):
+    receiver.status = 204
+    world.client.put(f"/v1/webhook/{hook}", {"URL": receiver.url})  # ends the pause before the next attempt
     wait_until(lambda: len(receiver.accepted) >= len(EVENTS), "a notification for each event")
     messages = {message["data"]["job"]: message["data"] for message in receiver.accepted}
     return {state: (messages[jobs[state].id]["state"], messages[jobs[state].id]["cause"]) for state in EVENTS}
@@ -132,20 +141,21 @@ async def see_in_browser(jobs, world, expected, profile):
             await page.see(expected[state][1])
 
 
-def test_every_client_shows_each_state_before_and_after_garbage_collection(tmp_path, run, receiver):
+def test_every_client_shows_each_state_before_and_after_garbage_collection(tmp_path, run):
     (project := tmp_path / "project").mkdir()
-    with world_of(tmp_path, {}, is_started=False) as world:
-        world.client.put("/v1/webhook/hook", {"URL": receiver.url})
-        receiver.status = 503  # some events carry the state at their delivery, which must wait for the final states
+    with world_of(tmp_path, {}, is_started=False) as world, receiving() as before, receiving() as after:
+        receivers = {"before": before, "after": after}
+        for hook, receiver in receivers.items():
+            world.client.put(f"/v1/webhook/{hook}", {"URL": receiver.url})
+            receiver.status = 503  # some events carry the state at their delivery, which must wait for the final states
         jobs, _kept_function = make_jobs(world, project)
-        receiver.status = 204
-        world.client.put("/v1/webhook/hook", {"URL": receiver.url})  # ends the pause before the next attempt
         expected = shown_by_sdk(jobs)
         for state, (shown, cause) in expected.items():
             assert shown == state and CAUSES.get(state, "") in cause and bool(cause) == (state in CAUSES)
-        assert shown_by_webhook(jobs, receiver) == {state: expected[state] for state in EVENTS}
-        for is_collected in (False, True):
-            for state in COLLECTED if is_collected else ():
+        for hook, receiver in receivers.items():
+            for state in COLLECTED if hook == "after" else ():
                 world.collect(jobs[state].id)
+            assert shown_by_webhook(jobs, world, hook, receiver) == {state: expected[state] for state in EVENTS}
             assert shown_by_sdk(jobs) == shown_by_cli(jobs, world, run) == expected
-            asyncio.run(see_in_browser(jobs, world, expected, tmp_path / f"chromium-{is_collected}"))
+            assert shown_by_endpoint_list(world, run) == expected[State.SLEEPING]
+            asyncio.run(see_in_browser(jobs, world, expected, tmp_path / f"chromium-{hook}"))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import threading
 from collections import deque
+from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
@@ -41,10 +42,18 @@ class Handler(BaseHTTPRequestHandler):
         pass
 
 
-@pytest.fixture
-def receiver():
+@contextmanager
+def receiving():
     with Receiver() as made:
         threading.Thread(target=made.serve_forever, args=(0.02,)).start()
+        try:
+            yield made
+        finally:
+            made.released.set()
+            made.shutdown()
+
+
+@pytest.fixture
+def receiver():
+    with receiving() as made:
         yield made
-        made.released.set()
-        made.shutdown()
