@@ -51,6 +51,6 @@ def describe_end(alloc: Allocation, how: Termination, *, with_exception: bool = 
     """Why the allocation has terminated, in the user's words. An exception is only for a reader of the logs."""
     if how.reason is Reason.TIME_LIMIT:
         return TIME_LIMIT
-    is_exit = how.task in alloc.task_states and how.reason in (Reason.EXIT_CODE, Reason.SIGNAL, Reason.OOM)
+    is_exit = how.reason in (Reason.EXIT_CODE, Reason.SIGNAL, Reason.OOM) and how.task in alloc.task_states
     event = _last_exit(alloc.task_states[how.task]) if is_exit else None
     return how.message if event is None else describe_event(alloc, how.task, event, with_exception=with_exception)

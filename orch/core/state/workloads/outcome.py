@@ -52,6 +52,7 @@ class Outcome(Record):
     failure_count: int = 0
 
 
+_SUCCEEDED: Final = Outcome(status=COMPLETE, reason=Reason.SUCCESS, message="all allocations have succeeded")
 _STOPPED: Final = Outcome(status=STOPPED, reason=Reason.STOPPED, message="the job was stopped", exit_code=1)
 
 
@@ -71,7 +72,7 @@ def job_outcome(view: Snapshot, job: Job) -> Outcome:
     missing = _missing(view, wanted, len(slots)) and not (slots and view.rule(may_leave_slots_empty)(job))
     is_batch = job.type in (BATCH, SYSBATCH) and not job.is_template
     if is_batch and job.status == DEAD and hold is None and not missing and all(map(_has_succeeded, slots)):
-        return Outcome(status=COMPLETE, reason=Reason.SUCCESS, message="all allocations have succeeded")
+        return _SUCCEEDED
     if job.stop:
         return _STOPPED
     if failed := _failed(slots):

@@ -13,8 +13,9 @@ from orch.core.job_state.tally import Tally, tally_of
 from orch.core.state.rows.steps import Steps
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.workloads.job_history import histories
+from orch.core.state.workloads.outcome import COMPLETE
 from orch.model.jobs.holds import dependencies_of
-from orch.model.jobs.job import Job
+from orch.model.jobs.job import DEAD, Job
 from orch.model.jobs.schedule import next_launch
 from orch.model.jobs.state import OF_OUTCOME, State
 from orch.model.runs.kinds import has_result
@@ -46,6 +47,7 @@ class _Cached(NamedTuple):
     allocs_index: int
     expiry: int
     tally: Tally
+    end: Condition | None = None
 
 
 _tallies: Final[dict[tuple[str, str], _Cached]] = {}
@@ -73,7 +75,22 @@ def cached_tally(state: Snapshot, job: Job, now: int) -> Steps[Tally]:
 
 def job_condition(state: Snapshot, job: Job, now: int) -> Steps[Condition]:
     """The job's state, with its evidence."""
-    return condition_of(state, job, (yield from cached_tally(state, job, now)))
+    key = job.namespace, job.id
+    tally = yield from cached_tally(state, job, now)
+    cached = _tallies[key]
+    if cached.end is not None:
+        return cached.end
+    found = condition_of(state, job, tally)
+    if _is_decided_by_allocs(found):
+        _tallies[key] = cached._replace(end=found)
+    return found
+
+
+def _is_decided_by_allocs(found: Condition) -> bool:
+    """Whether the condition lasts until the job or one of its allocations changes, as a tally does."""
+    if found.job.status != DEAD or found.outcome is None or found.deployment is not None:
+        return False
+    return found.outcome.status == COMPLETE or bool(found.outcome.failures)
 
 
 def job_row(

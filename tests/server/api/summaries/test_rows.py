@@ -7,7 +7,7 @@ from orch.core.acl.visible import VisibleState
 from orch.core.job_state.allocs import crash_loop
 from orch.core.state.rows.steps import finish
 from orch.model.allocs.alloc import TaskEvent, TaskState
-from orch.model.command import AllocClientUpdate, JobRegister
+from orch.model.command import AllocClientUpdate, EvalDelete, JobRegister
 from orch.model.run_data.stored import INPUT_NAME, DataRecord
 from orch.model.tenants.security import ACLToken
 from orch.model.values import HOUR
@@ -17,6 +17,7 @@ from orch.server.api.summaries import job_lists, nodes, workload
 from orch.server.api.summaries.activity import activity
 from orch.server.api.summaries.health import health_of
 from orch.server.api.summaries.job_index import job_indexes
+from orch.server.api.summaries.jobs import job_condition
 from tests.server.lone_server import capabilities_for, holder_of
 from tests.support import broker_cluster, run_blocks
 from tests.support.cases import cases
@@ -114,6 +115,14 @@ def test_a_dead_job_stays_open_until_its_node_reports_the_end():
     assert finish(activity(store.snapshot(), 0))["Busiest"] == [("", 1)]
     found = finish(activity(after(store, AllocClientUpdate(alloc=(make_alloc("a", client_status="complete"),))), 0))
     assert (found["Busiest"], found["Allocations"], found["Failures"]) == ([], {"complete": 1}, [])
+
+
+def test_the_remembered_end_of_a_job_goes_with_its_allocation():
+    store = store_of(batch(), make_alloc("a", client_status="failed"))
+    ends = [finish(job_condition(store.snapshot(), store.snapshot().job("default", "web"), 0)) for _ in range(2)]
+    assert ends[0] is ends[1] and ends[0].state == "failed"
+    state = after(store, EvalDelete(allocs=("a",)))
+    assert finish(job_condition(state, ends[0].job, 0)).state == "unknown"
 
 
 def test_a_slow_request_does_not_put_an_outdated_entry_into_the_index():
