@@ -12,7 +12,7 @@ is an entry of the run's call log, so a new leader gets the same state by applyi
 Example: four workers each want 100 calls. While 10,000 calls are open, each worker gets 100. At 400 open calls a worker
 gets 51, about half of an equal share, so that all workers finish together. No batch shrinks below 25 calls.
 
-`task/calls/claims.py` is the worker's side, and `server/run_data/calls.py` stores the log.
+`task/calls/claims.py` is the worker's side, and `server/run_data/call_log.py` stores the log.
 """
 
 from __future__ import annotations

@@ -40,7 +40,7 @@ from orch.model.method import Method, R
 from orch.model.run_data.stored import DataRecord
 from orch.model.runs.calls import Exchange, LogEntry, Outcome, Submission
 from orch.model.values import MILLISECOND
-from orch.server.run_data import calls, idle_workers
+from orch.server.run_data import calls, idle_workers, open_pool
 from orch.sim.checkers import Violation
 from orch.sim.loop import VirtualLoop
 from orch.sim.run_data.allocs import running_alloc
@@ -63,7 +63,11 @@ def virtual_idle_times(loop: VirtualLoop) -> Iterator[None]:
     """Give the call logs the loop's time. Each reading adds a nanosecond, so that no rounded wait stays above 0."""
     readings = count()
     clock = SimpleNamespace(monotonic=lambda: loop.time() + next(readings) * 1e-9)
-    with patch.object(calls, "time", clock), patch.object(idle_workers, "time", clock):
+    with (
+        patch.object(calls, "time", clock),
+        patch.object(idle_workers, "time", clock),
+        patch.object(open_pool, "time", clock),
+    ):
         yield
 
 

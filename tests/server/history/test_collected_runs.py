@@ -30,7 +30,7 @@ def test_collected_runs_are_listed_by_prefix_and_not_run_again_as_the_same_job(t
 
 
 def test_a_collected_map_keeps_its_results_until_its_date(tmp_path, short_rounds, monkeypatch):
-    monkeypatch.setattr("orch.server.run_data.calls.PAGE_BYTES", 1)
+    monkeypatch.setattr("orch.server.run_data.call_pages.PAGE_BYTES", 1)
     with world_of(tmp_path, {"history.max_jobs": "1"}) as world:
         repeat = orch.function(cluster=orch.Cluster(world.client), memory=100)(lambda size: b"x" * (10**7 // size))
         job = repeat.map([1, 0, 10**7, 1000, 2000], max_parallel=1)

@@ -16,7 +16,8 @@ from orch.model.command import AllocClientUpdate, AllocUpdateDesiredTransition, 
 from orch.model.errors import BadRequest, DataLost, NoLeader, Unavailable
 from orch.model.run_data.stored import Part
 from orch.model.runs.calls import CancelledItems, Exchange, Grant, Outcome
-from orch.server.run_data import calls, item_publishing
+from orch.server.run_data import call_log, calls, item_publishing, pool
+from orch.server.run_data.fixed_pool import FixedPool
 from tests.server.run_data.parts import raising
 from tests.support import run_blocks
 from tests.support.cases import cases
@@ -140,7 +141,7 @@ def test_the_exit_code_of_an_array_is_recorded(world, first, is_replayed, code):
     else:
         array.exchange("a", 0, want=0, is_error=True, head=b"item 0 %s 0 0 = 0 =" % first)
     if is_replayed:
-        world.parts.server.call_logs._logs.clear()
+        world.parts.server.call_logs._pools.clear()
     array.exchange("a", 1, is_error=True, head=b"item 1 3 0 0 = 0 =")
     assert array.transition("a").job_exit_code == code
 
@@ -231,7 +232,7 @@ def test_a_grant_names_the_calls_with_checkpoints_and_the_held_calls_that_have_f
     no_item_is_left=(True, 2, (0, 1), 1, False),
 )
 def test_when_a_worker_gives_way_to_a_waiting_job(world, monkeypatch, is_wanted, total, finished, want, gives_way):
-    monkeypatch.setattr(calls, "should_give_way", lambda *_, now: is_wanted)
+    monkeypatch.setattr(pool, "should_give_way", lambda *_, now: is_wanted)
     array = Array(world, total)
     array.exchange("a")
     grant = array.exchange("a", *finished, want=want)
@@ -252,7 +253,7 @@ def test_the_report_of_a_worker_is_stored_before_the_worker_is_stopped(world, mo
 
     array = Array(world, 3)
     array.exchange("a")
-    monkeypatch.setattr(calls, "should_give_way", lambda *_, now: True)
+    monkeypatch.setattr(pool, "should_give_way", lambda *_, now: True)
     monkeypatch.setattr(world.parts.server.replica, "propose", fail_to_stop)
     with pytest.raises(Unavailable):
         array.exchange("a", 0)
@@ -260,7 +261,7 @@ def test_the_report_of_a_worker_is_stored_before_the_worker_is_stopped(world, mo
 
 
 def test_a_draining_worker_is_not_preempted_and_a_dismissal_is_recorded_once(world, monkeypatch):
-    monkeypatch.setattr(calls, "should_give_way", lambda *_, now: True)
+    monkeypatch.setattr(pool, "should_give_way", lambda *_, now: True)
     array = Array(world, 2)
     array.propose(AllocUpdateDesiredTransition(allocs={array.id_of("a"): DesiredTransition(migrate=True)}))
     assert (array.exchange("a", 0).calls, array.transition("a")) == ((1,), DesiredTransition(migrate=True))
@@ -279,7 +280,7 @@ def test_an_unknown_worker_only_waits(world):
 
 
 def test_an_allocation_of_another_job_is_neither_stopped_nor_dismissed(world, monkeypatch):
-    monkeypatch.setattr(calls, "should_give_way", lambda *_, now: True)
+    monkeypatch.setattr(pool, "should_give_way", lambda *_, now: True)
     array, other = Array(world, 3), Array(world, 2)
     array.exchange("a")
     for call in (1, 2):
@@ -363,7 +364,7 @@ def test_a_repeated_request_publishes_after_a_failure(world):
 
 
 def test_a_namesake_in_another_namespace_is_neither_stopped_nor_dismissed(world, monkeypatch):
-    monkeypatch.setattr(calls, "should_give_way", lambda *_, now: True)
+    monkeypatch.setattr(pool, "should_give_way", lambda *_, now: True)
     array = Array(world, 3)
     world.client.put("/v1/namespace/team", {"Name": "team"})
     world.register(array.name, "team")
@@ -398,9 +399,11 @@ def test_an_interrupted_replay_repeats_no_outcome(world, monkeypatch):
     with monkeypatch.context() as patch:
         patch.setattr(calls, "IDLE_SECONDS", -1)
         world.parts.server.call_logs.trim()
-        patch.setattr(calls, "LOAD_AT_ONCE", 2)
+        patch.setattr(call_log, "ENTRIES_AT_ONCE", 2)
         pauses = iter([asyncio.sleep, raising(Unavailable("interrupted"))])  # while it reads, and while it replays
-        patch.setattr(calls, "asyncio", SimpleNamespace(**vars(asyncio) | {"sleep": lambda time: next(pauses)(time)}))
+        patch.setattr(
+            call_log, "asyncio", SimpleNamespace(**vars(asyncio) | {"sleep": lambda time: next(pauses)(time)})
+        )
         with pytest.raises(Unavailable, match="interrupted"):
             array.serve()
     assert [outcome.call for outcome in array.serve().outcomes] == [0, 1, 2]
@@ -440,7 +443,7 @@ def test_publishing_outlasts_its_request_and_runs_once(world, monkeypatch):
     async def abandon_a_request(worker):
         outcomes = tuple(Outcome(call=call, head=head_of(6, "values-first")) for call in (0, 1))
         request = CallRequest(job=("default", array.name), exchange=Exchange(worker=worker, outcomes=outcomes))
-        waits = calls_of(monkeypatch, calls.CallLogs, "_publish")
+        waits = calls_of(monkeypatch, FixedPool, "_publish")
         serving = asyncio.ensure_future(world.parts.server.call_logs.serve(request))
         await until(lambda: waits)
         serving.cancel()

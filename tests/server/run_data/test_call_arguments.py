@@ -15,7 +15,7 @@ from orch.sdk.jobs.handle import JobHandle
 from orch.sdk.kept_worker.submissions import add_calls
 from orch.server.run_data import call_arguments
 from orch.server.run_data.call_arguments import CallArguments
-from orch.server.run_data.calls import CallLogs
+from orch.server.run_data.call_log import Leader
 from orch.server.run_data.contents import Contents
 from orch.task.calls import heads
 from tests.support import run_blocks
@@ -28,7 +28,7 @@ LARGE = os.urandom(3000)
 
 @pytest.fixture(autouse=True)
 def running_workers(monkeypatch):
-    monkeypatch.setattr(CallLogs, "_standing", lambda _, worker: "live" if worker else "gone")
+    monkeypatch.setattr(Leader, "standing", lambda _, worker: "live" if worker else "gone")
     monkeypatch.setattr(call_arguments, "BATCH_SECONDS", 0.01)
 
 
@@ -109,13 +109,13 @@ def test_a_new_leader_reads_only_the_open_call_and_deletes_what_the_last_leader_
 
 def test_an_earlier_leader_deletes_nothing(three):
     submit(kept(three), "a")
-    (log,) = three.parts.server.call_logs._logs.values()
+    (pool,) = three.parts.server.call_logs._pools.values()
     three.elect(2)
     three.elect(1)
 
     async def free():
-        log.arguments.free(log.kept.calls.submissions)
-        await log.arguments._deleting
+        pool.arguments.free(pool.calls.submissions)
+        await pool.arguments._deleting
 
     three.do(free())
     assert finish(three).arguments == LARGE

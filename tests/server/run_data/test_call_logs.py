@@ -7,7 +7,7 @@ from orch.core.watchers.calls import standing
 from orch.model.allocs.alloc import Allocation
 from orch.model.errors import BadRequest, DiskFull, NoLeader, Timeout
 from orch.model.runs.calls import Exchange, Outcome
-from orch.server.run_data.calls import CallLogs
+from orch.server.run_data.call_log import Leader
 from tests.support import run_blocks
 from tests.support.cluster import until
 from tests.support.store_world import flip, noise
@@ -34,7 +34,7 @@ class Run:
 @pytest.fixture(autouse=True)
 def running_workers(monkeypatch):
     running = standing(Allocation(id="", desired_status="run", client_status="running"))
-    monkeypatch.setattr(CallLogs, "_standing", lambda *_: running)
+    monkeypatch.setattr(Leader, "standing", lambda *_: running)
 
 
 def test_a_new_leader_knows_the_claims_and_outcomes_that_it_missed(three):

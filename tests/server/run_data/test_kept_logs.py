@@ -22,7 +22,8 @@ from orch.model.runs.run_json import in_next_round
 from orch.model.values import HOUR, MINUTE
 from orch.server.api.runs import listing
 from orch.server.api.runs.summary import Run
-from orch.server.run_data.calls import CallLogs
+from orch.server.run_data.call_log import CallLog, Leader
+from orch.server.run_data.open_pool import OpenPool
 from orch.task.calls import heads
 from tests.server.run_data.parts import raising
 from tests.support import run_blocks
@@ -60,7 +61,9 @@ class Kept:
         return self.start(exchange=Exchange(**{"worker": "w", "outcomes": outcomes, "want": 1, **fields}))
 
     def await_waiting_worker(self):
-        wait_until(lambda: any(log.kept and log.kept.waiting for log in tuple(self.logs._logs.values())))
+        wait_until(
+            lambda: any(isinstance(pool, OpenPool) and pool.idle.waiting for pool in tuple(self.logs._pools.values()))
+        )
 
     def place(self, age=0, time_limit=None):
         """Make the job a run, with a running worker `w`."""
@@ -99,7 +102,7 @@ class Kept:
 
 @pytest.fixture(autouse=True)
 def running_workers(monkeypatch):
-    monkeypatch.setattr(CallLogs, "_standing", lambda _, worker: "live" if worker else "gone")
+    monkeypatch.setattr(Leader, "standing", lambda _, worker: "live" if worker else "gone")
 
 
 def test_a_call_reaches_a_waiting_worker_and_its_reader_with_two_writes(single):
@@ -167,8 +170,8 @@ def test_a_waiting_worker_is_dismissed_when_it_is_asked_to_leave(single):
     kept.exchange().result()
     waiting = kept.exchange(0, wait=10)
     kept.await_waiting_worker()
-    (log,) = kept.logs._logs.values()
-    single.cluster.loop.call_soon_threadsafe(log.kept.ask_to_leave, "w")
+    (pool,) = kept.logs._pools.values()
+    single.cluster.loop.call_soon_threadsafe(pool.idle.ask_to_leave, "w")
     assert not waiting.result(8).should_wait
 
 
@@ -223,7 +226,7 @@ def test_a_batch_is_added_once_and_its_calls_are_shared_also_under_a_new_leader(
 
 def test_the_previous_level_takes_one_call_of_a_batch(single, monkeypatch):
     Kept(single)
-    monkeypatch.setattr("orch.server.run_data.calls.POOL_LEVEL", 1000)
+    monkeypatch.setattr("orch.server.run_data.open_pool.POOL_LEVEL", 1000)
     batch = {"Key": "k", "Arguments": "YQ==", "MoreArguments": ["Yg=="]}
     assert single.client.put("/v1/calls/submit", batch, job="kept").data == {"Call": 0, "Count": 1}
 
@@ -308,14 +311,13 @@ def test_a_submission_can_wait_for_the_outcomes(single):
 def test_an_earlier_leader_shows_no_outcome_that_it_has_written_too_late(three):
     kept = Kept(three)
     kept.submit("a")
-    earlier = kept.logs
-    (log,) = earlier._logs.values()
-    log.used = 0
+    (pool,) = kept.logs._pools.values()
+    pool.used = 0
     readers = [kept.start(call=0, wait=10), kept.start(wait=10)]
-    wait_until(lambda: log.used)
+    wait_until(lambda: pool.used)
     three.elect(2)
     kept.exchange(0, is_error=True, want=0).result()
-    three.do(earlier._append(log, LogEntry(previous=log.head, outcomes=(Outcome(call=0, head=b"late"),))))
+    three.do(pool.append(LogEntry(outcomes=(Outcome(call=0, head=b"late"),))))
     assert kept.serve(call=0).outcomes[0].is_error
     for reader in readers:
         with pytest.raises(NoLeader):
@@ -432,7 +434,7 @@ def test_a_waiting_worker_that_is_being_stopped_gets_no_call(single, monkeypatch
     kept = Kept(single)
     waiting = kept.exchange(wait=10)
     kept.await_waiting_worker()
-    monkeypatch.setattr(CallLogs, "_standing", lambda *_: "stopping")
+    monkeypatch.setattr(Leader, "standing", lambda *_: "stopping")
     kept.submit("a")
     assert (waiting.result(8).calls, kept.serve(call=0).claimed) == ((), 0)
 
@@ -446,8 +448,8 @@ def test_a_call_shows_a_full_disk_and_a_deposed_leader_acknowledges_no_submissio
     assert kept.serve(call=0).trouble == "no room"
 
     async def write_in_the_next_term(*arguments, write=contents.write, **settings):
-        term = kept.logs._term()
-        monkeypatch.setattr(kept.logs, "_term", lambda: term + 1)
+        term = kept.logs._leader.term()
+        monkeypatch.setattr(kept.logs._leader, "term", lambda: term + 1)
         await write(*arguments, **settings)
 
     monkeypatch.setattr(contents, "write", write_in_the_next_term)
@@ -496,5 +498,5 @@ def test_a_failed_worker_is_replaced_only_for_open_calls_and_otherwise_the_log_c
 def test_a_log_that_cannot_be_read_holds_up_no_report(single, monkeypatch):
     kept = Kept(single)
     kept.place()
-    monkeypatch.setattr(CallLogs, "_load", raising(DiskFull("no room")))
+    monkeypatch.setattr(CallLog, "load", raising(DiskFull("no room")))
     assert kept.end("failed")

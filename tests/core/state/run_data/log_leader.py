@@ -100,8 +100,8 @@ class Leader(Log):
         await self.commit_records(job_id, record, alloc_id=alloc_id)
 
     async def report(self, job_id, outcome):
-        log, _ = await self.calls._open(("default", job_id))
-        await self.calls._append(log, LogEntry(previous=log.head, outcomes=(outcome,)))
+        pool, _ = await self.calls._open(("default", job_id))
+        await pool.append(LogEntry(outcomes=(outcome,)))
 
     async def outcomes(self, job_id):
         page = await self.calls.serve(CallRequest(job=("default", job_id)))
