@@ -8,7 +8,7 @@ from types import ModuleType
 import pytest
 
 import orch
-from orch.sdk.kept_worker import kept_workers
+from orch.sdk.kept_worker import joint_submissions
 from orch.task.calls import kept_state, pickling
 from tests.support.cases import cases
 from tests.support.wait import wait_until
@@ -151,8 +151,10 @@ def test_what_needs_a_new_worker_if_it_is_set_again(kept, main, caplog, statemen
 def sent(monkeypatch):
     """The pickle of each call, which this process can load as a new process of the worker would."""
     pickles = []
-    add_calls = kept_workers.add_calls
-    monkeypatch.setattr(kept_workers, "add_calls", lambda job, calls: pickles.extend(calls) or add_calls(job, calls))
+    add_calls = joint_submissions.add_calls
+    monkeypatch.setattr(
+        joint_submissions, "add_calls", lambda job, calls: pickles.extend(calls) or add_calls(job, calls)
+    )
     monkeypatch.setattr(kept_state, "_newest", None)
     monkeypatch.setattr(kept_state, "WARNINGS", [])
     return pickles

@@ -122,3 +122,9 @@ def release(directory, name, version, needs=()):
 def git(root, *words):
     identity = ["-c", "user.name=test", "-c", "user.email=test@example.com"]
     return subprocess.check_output(["git", *identity, *words], cwd=root, text=True).strip()
+
+
+def backdate(root):
+    """Make sure that the next change of any path gives it another stamp, even within the file system's tick."""
+    for path in (root, *root.rglob("*")):
+        os.utime(path, (1, 1))

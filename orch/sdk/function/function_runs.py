@@ -75,7 +75,9 @@ def _check_keep_warm(settings: FunctionSettings) -> None:
 
 def start_call(function: Callable[..., Any], settings: FunctionSettings, owner: Owner, call: Call) -> JobHandle:
     if settings.get("keep_warm") is not None:
-        return _submit_to_kept_worker(function, settings, owner, call)
+        from orch.sdk.kept_worker import kept_function  # most programs do without
+
+        return kept_function.submit(function, settings, owner, call)
     return _start(function, settings, owner, [call], 1)
 
 
@@ -176,26 +178,3 @@ def pool_run(run: RunOptions, settings: FunctionSettings, code: bundle.Bundle, n
     return PoolRun(
         code, lambda given: fingerprint(run, given, client), lambda: runs.start(run, name, plan, code.entries)
     )
-
-
-def _submit_to_kept_worker(
-    function: Callable[..., Any], settings: FunctionSettings, owner: Owner, call: Call
-) -> JobHandle:
-    from orch.sdk.kept_worker import kept_workers  # most programs do without
-    from orch.sdk.launch.functions.fingerprint import settings_key
-
-    run, environment = prepare(settings)
-    setup = settings.get("setup")
-    worker = owner.worker_for(settings_key(run, client_of(settings)), setup, kept_workers.KeptWorker)
-    code, arguments = bundle.pickle_kept_call(
-        function,
-        call,
-        setup=setup,
-        working_dir=run.root if run.uploads_directory else None,
-        environment=environment,
-        first=owner.first_sources,
-        earlier=worker.argument_uses,
-    )
-    name = getattr(function, "__name__", "function")
-    pool = pool_run(run, settings, code, name, workers=1)
-    return worker.submit(name, arguments, pool.code.bindings, lambda: pool.identify(pool.code), pool.start)

@@ -27,6 +27,7 @@ from orch.sdk.launch.functions.argument_parts import LargeArguments
 from orch.sdk.launch.functions.bindings import WorkerBindings, prefix_calling
 from orch.sdk.launch.functions.bundle import ArgumentUses, Bundle
 from orch.sdk.launch.functions.code_watch import CodeWatch
+from orch.sdk.launch.functions.fingerprint import depends_only_on_objects
 from orch.sdk.launch.functions.modules import FirstSources
 from orch.task.calls import kept_state, program, withheld
 
@@ -35,10 +36,6 @@ log: Final = logging.getLogger("orch.sdk")
 _FUNCTION: Final = f"lib/{program.DIRECTORY}/function"
 _SOURCES: Final = f"lib/{program.DIRECTORY}/sources"
 _GAPS: Final = f"lib/{program.DIRECTORY}/{withheld.GAPS}"
-_READ_AT_START: Final = frozenset(
-    {"working_dir", "project", "include", "pip", "requirements", "inputs", "secrets", "env", "env_file"}
-)
-"""The settings with which a job depends on more than the program's own objects."""
 
 
 class Addition(NamedTuple):
@@ -103,7 +100,7 @@ class ExecutorCode:
         if code is None:
             return self._new_code(uses, function)
         reason = ""
-        if (checks_files and code.has_files) or not code.watch.is_unchanged():
+        if (checks_files and (code.has_files or code.watch.has_new_names())) or not code.watch.is_unchanged():
             reason = self._compare(code)
         if not reason and not code.uses.covers(uses):
             reason = self._extend(code, uses)
@@ -138,7 +135,7 @@ class ExecutorCode:
             fingerprint=pool.identify(pool.code),
             without_main=_without_main(pool),
             watch=self._watch(pool.code, uses),
-            has_files=bool(pool.code.paths) or any(map(self._settings.get, _READ_AT_START)),
+            has_files=not depends_only_on_objects(self._settings, pool.code),
         )
 
     def _compare(self, code: WorkerCode) -> str:
@@ -164,6 +161,7 @@ class ExecutorCode:
             blob = argument_part(f"main{hashlib.sha256(data).hexdigest()[:32]}", 0)
             code.additions |= dict.fromkeys(new_names, Addition(blob, data, prefix_calling(kept_state.define, blob)))
         code.uses = all_uses
+        code.has_files = not depends_only_on_objects(self._settings, pool.code)
         code.fingerprint = pool.identify(pool.code)
         code.bindings.extend(pool.code.bindings)
         code.watch = self._watch(pool.code, all_uses)

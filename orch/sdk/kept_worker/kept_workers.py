@@ -8,15 +8,17 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 from orch.model.errors import Forbidden, Unavailable
 from orch.sdk.jobs.handle import JobHandle
+from orch.sdk.kept_worker.joint_submissions import JointSubmissions
 from orch.sdk.kept_worker.kept_call import KeptCall
 from orch.sdk.kept_worker.leases import Lease
-from orch.sdk.kept_worker.submissions import NO_START, STARTS, add_calls
+from orch.sdk.kept_worker.submissions import NO_START, STARTS
 from orch.sdk.launch.functions.bindings import FIRST_PREFIX, Binding, NeedsWorker, WorkerBindings
 from orch.sdk.launch.functions.bundle import ArgumentUses, pickled_with_parts
+from orch.sdk.launch.functions.code_watch import CodeWatch
 
 log: Final = logging.getLogger("orch.sdk")
 
@@ -24,6 +26,15 @@ MAX_REMEMBERED: Final = 1000
 
 _started: Final[deque[str]] = deque(maxlen=MAX_REMEMBERED)
 """The fingerprints of this program's newest workers. They only decide whether a new worker is announced."""
+
+
+class KnownCode(NamedTuple):
+    """A function's last bundle, without its content. It holds while `watch` sees no change, for calls within `uses`."""
+
+    watch: CodeWatch
+    uses: ArgumentUses
+    fingerprint: str
+    bindings: Sequence[Binding]
 
 
 @dataclass
@@ -34,6 +45,14 @@ class _Job:
     fingerprint: str
     bindings: WorkerBindings
 
+    def __post_init__(self) -> None:
+        self._submissions = JointSubmissions(self.lease.job)
+
+    def submit(self, arguments: bytes) -> KeptCall | None:
+        """None if the job takes no more calls. Raises: OrchError."""
+        job, position = self.lease.job, self._submissions.add(arguments)
+        return None if position is None else KeptCall(job.client, job.id, job.namespace, job.eval_id, position=position)
+
 
 @final
 class KeptWorker:
@@ -41,6 +60,7 @@ class KeptWorker:
 
     def __init__(self) -> None:
         self.argument_uses = ArgumentUses()
+        self.known_code: KnownCode | None = None
         self._job: _Job | None = None
         self._lock = threading.Lock()  # threads that submit at once share one job
 
@@ -69,7 +89,7 @@ class KeptWorker:
                 prefix = job.bindings.prefix
             # If another token has scaled or retried the job, the job takes only that token's calls.
             with suppress(Forbidden):
-                if call := _submit(job.lease.job, prefix + arguments):
+                if call := job.submit(prefix + arguments):
                     return call
             ended = job
 
@@ -98,7 +118,7 @@ class KeptWorker:
             if identify() == fingerprint:  # or else a file has changed during the upload
                 job.fingerprint = fingerprint
                 _started.append(fingerprint)
-            if call := _submit(job.lease.job, FIRST_PREFIX + arguments):
+            if call := job.submit(FIRST_PREFIX + arguments):
                 return call
         raise Unavailable(NO_START)
 
@@ -112,8 +132,3 @@ def why_outdated(had: str, watched: WorkerBindings, fingerprint: str, bindings: 
     except NeedsWorker as variable:
         return f"{variable} was set again"
     return ""
-
-
-def _submit(job: JobHandle, arguments: bytes) -> KeptCall | None:
-    positions = add_calls(job, [arguments]).positions
-    return KeptCall(job.client, job.id, job.namespace, job.eval_id, position=positions[0]) if positions else None

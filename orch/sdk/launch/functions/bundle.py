@@ -58,6 +58,8 @@ class Bundle(NamedTuple):
     """The pickles of the globals that are computed from the caller's environment."""
     modules: Sequence[types.ModuleType] = ()
     """The own modules that the caller has imported."""
+    needs_no_files: bool = False
+    """The code imports only what is installed."""
 
 
 @dataclass
@@ -80,6 +82,9 @@ class ArgumentUses:
             self.names | other.names,
             self.files | other.files,
         )
+
+    def copy(self) -> ArgumentUses:
+        return self | ArgumentUses()
 
     def covers(self, other: ArgumentUses) -> bool:
         return other.modules <= self.modules and other.definitions <= self.definitions and other.names <= self.names
@@ -109,6 +114,9 @@ class _Uses:
     private: list[bytes] = field(default_factory=list)
     public_names: dict[int, str] = field(default_factory=_public_names)
     """These objects travel as `orch.NAME`, because the node's release may have them in another module."""
+
+    def of_arguments(self) -> ArgumentUses:
+        return ArgumentUses(self.modules, set(self.definitions), self.names, self.files)
 
 
 class _Namespace(NamedTuple):
@@ -368,14 +376,25 @@ def pickle_kept_call(
 ) -> tuple[Bundle, bytes]:
     """The input of a kept worker that can make this call, and the call's pickled arguments. Raises: BadRequest."""
     uses = _Uses()
+    arguments = _pickled_call(call, uses)
+    _share_uses(uses, earlier or ArgumentUses())
+    no_arguments = {"arguments": b"", "offsets": b""}  # the worker writes each call's arguments to these files
+    return _bundle(function, setup, no_arguments, working_dir, environment, uses, first), arguments
+
+
+def pickle_arguments(call: Call) -> tuple[bytes, ArgumentUses]:
+    """A kept call's arguments alone, and what they need of the worker. Raises: BadRequest."""
+    uses = _Uses()
+    return _pickled_call(call, uses), uses.of_arguments()
+
+
+def _pickled_call(call: Call, uses: _Uses) -> bytes:
     buffer = io.BytesIO()
     try:
         _Pickler(buffer, uses, defines=False).dump(call)
     except Exception as error:  # any class may raise anything while it is pickled
         raise _unpicklable(call, 0, error, uses) from error
-    _share_uses(uses, earlier or ArgumentUses())
-    no_arguments = {"arguments": b"", "offsets": b""}  # the worker writes each call's arguments to these files
-    return _bundle(function, setup, no_arguments, working_dir, environment, uses, first), buffer.getvalue()
+    return buffer.getvalue()
 
 
 class ArgumentPickler:
@@ -390,7 +409,7 @@ class ArgumentPickler:
         uses = _Uses(generator_kinds=self._first.generator_kinds, public_names=self._first.public_names)
         file = PartWriter(self._parts)
         _Pickler(file, uses, defines=False).dump(call)
-        return file, ArgumentUses(uses.modules, set(uses.definitions), uses.names, uses.files)
+        return file, uses.of_arguments()
 
 
 def _share_uses(uses: _Uses, earlier: ArgumentUses) -> None:
@@ -446,4 +465,5 @@ def _bundle(
     entries |= libraries.library(Path(cloudpickle.__file__).parent, "cloudpickle")  # an image may have none
     entries[f"{STANDIN}/orch.py"] = STANDIN_SOURCE.encode()
     loads = sorted(load_of(module).number for module in own.loaded().values())
-    return Bundle(entries, paths, script, loads, uses.bindings, uses.private, list(own.loaded().values()))
+    loaded = list(own.loaded().values())
+    return Bundle(entries, paths, script, loads, uses.bindings, uses.private, loaded, own.needs_no_files)

@@ -1,17 +1,19 @@
-"""Tells in microseconds that a bundle's code and globals are as they were, so that an executor need not build it again.
+"""Tells in microseconds that a bundle's code and globals are as they were, so that a call need not build it again.
 
 The watch may report a change that is none. The fingerprint (`fingerprint.py`) then decides.
 """
 
 from __future__ import annotations
 
-import hashlib
 import operator
 import pickle
+import sys
 import types
 from collections.abc import Iterable
 from contextlib import suppress
 from typing import Any, final
+
+from blake3 import blake3
 
 from orch.sdk.launch.functions.bindings import watched_objects
 from orch.sdk.launch.functions.bundle import Bundle
@@ -25,8 +27,10 @@ class _Digest:
     """A pickler's file."""
 
     def __init__(self) -> None:
-        self.hash = hashlib.sha256()
-        self.write = self.hash.update
+        self.hash = blake3()
+
+    def write(self, data: bytes | pickle.PickleBuffer) -> None:
+        self.hash.update(pickle.PickleBuffer(data).raw())
 
 
 class _Outliner(pickle.Pickler):
@@ -41,7 +45,7 @@ class _Outliner(pickle.Pickler):
                 with suppress(ValueError):  # the variable has no value yet
                     parts.append(cell.cell_contents)
         elif isinstance(value, type) and value.__module__ == "__main__":
-            members = [member for name, member in vars(value).items() if not name.startswith(("__", "_abc_"))]
+            members = [member for name, member in vars(value).items() if _is_programs_own(name, member)]
             parts = [id(member) if hasattr(type(member), "__get__") else member for member in members]
         elif isinstance(value, type | types.ModuleType):
             parts = [id(value)]
@@ -52,16 +56,30 @@ class _Outliner(pickle.Pickler):
         return list, (), None, iter(parts)  # as items, which may refer to the value itself
 
 
+def _names_now() -> tuple[list[str], int]:
+    return list(getattr(sys.modules.get("__main__"), "__dict__", ())), len(sys.modules)
+
+
+def _is_programs_own(name: str, member: object) -> bool:
+    """Python itself adds caches to a class, under special names."""
+    return isinstance(member, types.FunctionType) or not name.startswith(("__", "_abc_"))
+
+
 @final
 class CodeWatch:
-    """Of a bundle that was just built with these `definitions` of `__main__` and this `setup`."""
+    """Of a bundle that was just built with these `definitions` of `__main__`, for these `callables`."""
 
-    def __init__(self, bundle: Bundle, definitions: Iterable[str], setup: object) -> None:
+    def __init__(self, bundle: Bundle, definitions: Iterable[str], *callables: object) -> None:
         self._places = [binding.place for binding in bundle.bindings if binding.place]
         self._places += [("__main__", [name]) for name in definitions]
-        self._fixed = [setup, *(binding.value for binding in bundle.bindings if not binding.place)]
+        self._fixed = [*callables, *(binding.value for binding in bundle.bindings if not binding.place)]
         self._modules = bundle.modules
         self._objects, self._digest = self._observe()
+        self._names = _names_now()
+
+    def has_new_names(self) -> bool:
+        """Whether a global or a module that the code has lacked may exist now."""
+        return _names_now() != self._names
 
     def is_unchanged(self) -> bool:
         objects, digest = self._observe()

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Final
 
 from orch.common.imported_files import SourceFile
+from orch.core.run_data.chunks import digest_of
 from orch.model.errors import BadRequest, NotFound
 from orch.model.run_data.data_refs import DataRef
 from orch.sdk.client import api
@@ -26,7 +27,8 @@ from orch.sdk.launch.functions.bundle import Bundle
 from orch.sdk.launch.pins.packages import packages_of
 from orch.sdk.launch.settings.run_data_settings import DataSettings
 from orch.sdk.launch.settings.run_options import RunOptions
-from orch.sdk.launch.uploads.project_files import Stamp, stamp_of, survey
+from orch.sdk.launch.uploads.kept_surveys import from_survey
+from orch.sdk.launch.uploads.project_files import Stamp, Tree, stamp_of, survey
 from orch.sdk.launch.uploads.upload import Files, without_sources
 from orch.sdk.launch.uploads.upload_index import is_settled
 from orch.task.calls import program
@@ -35,6 +37,8 @@ _IGNORED: Final = ("lib/cloudpickle/", f"lib/{program.DIRECTORY}/sources")
 """Each program reads cloudpickle once. `sources` has the lines for tracebacks, of code that is compared as a pickle."""
 _WITH_FILES: Final = ("include", "pip", "requirements")
 """The settings that can upload files without a working directory."""
+_READ_AT_START: Final = (*_WITH_FILES, "working_dir", "project", "inputs", "secrets", "env", "env_file")
+"""The settings with which a job depends on more than the program's own objects."""
 _digests: Final[dict[str, tuple[Stamp, str]]] = {}
 """By path. An unchanged file costs one `stat` for each call."""
 
@@ -54,6 +58,11 @@ def fingerprint(run: RunOptions, bundle: Bundle, client: Client) -> str:
     except OSError as error:
         raise BadRequest(f"cannot upload {error.filename}: {error.strerror}; omit the file with exclude=") from None
     return hashlib.sha256(json.dumps(facts, default=_plain).encode()).hexdigest()
+
+
+def depends_only_on_objects(settings: Mapping[str, object], bundle: Bundle) -> bool:
+    """Whether the fingerprint stays as it is for as long as the program's own objects do (`code_watch.py`)."""
+    return bundle.needs_no_files and not any(map(settings.get, _READ_AT_START))
 
 
 def settings_key(run: RunOptions, client: Client) -> str:
@@ -77,7 +86,7 @@ def _entries(entries: Files) -> Iterator[tuple[str, str]]:
         elif isinstance(content, SourceFile):
             yield name, _source_digest(content)
         elif not name.startswith(_IGNORED):
-            yield name, hashlib.sha256(content).hexdigest()
+            yield name, digest_of(content).hex()
 
 
 @functools.lru_cache(maxsize=10_000)
@@ -108,19 +117,29 @@ def _project(run: RunOptions, bundle: Bundle) -> Iterator[object]:
     yield packages.pip, packages.requirements, packages.project, packages.pins
     yield from _entries(packages.outside)
     inputs = [given.path for given in DataSettings.of(settings, root).inputs]
-    tree = survey(
-        root,
-        tuple(packages.paths),
-        whole=run.uploads_directory,
-        include=settings.get("include", ()),
-        exclude=[*settings.get("exclude", ()), *(f"./{path}" for path in inputs)],
-    )
+    needed, include = tuple(packages.paths), tuple(settings.get("include", ()))
+    exclude = (*settings.get("exclude", ()), *(f"./{path}" for path in inputs))
+    scan = functools.partial(survey, root, needed, whole=run.uploads_directory, include=include, exclude=exclude)
+    digest = functools.partial(_tree_digest, bundle=bundle)
+    # A new match of a glob, or a new path that the run needs, may lie in a directory that the tree lacks.
+    is_all_known = all(os.path.lexists(root / path) for path in (*needed, *include))
+    if is_all_known:
+        sources = frozenset(name for name, content in bundle.entries.items() if isinstance(content, SourceFile))
+        yield from_survey((root, needed, run.uploads_directory, include, exclude, sources, bundle.script), scan, digest)
+    else:
+        yield digest(scan())
+
+
+def _tree_digest(tree: Tree, bundle: Bundle) -> str:
     tree = without_sources(tree, bundle.entries)
-    tree.files.pop(bundle.script.removeprefix("code/"), None)  # its code is in the function's pickle
-    for name, stamp in sorted(tree.files.items()):
-        with suppress(FileNotFoundError):  # such as an editor's temporary file
-            yield name, _file_digest(f"{tree.root}/{name}", stamp)
-    yield sorted(tree.directories), sorted(tree.links.items())
+    script = bundle.script.removeprefix("code/")  # its code is in the function's pickle
+    digests = {}
+    for name, stamp in tree.files.items():
+        if name != script:
+            with suppress(FileNotFoundError):  # such as an editor's temporary file
+                digests[name] = _file_digest(f"{tree.root}/{name}", stamp)
+    facts = [sorted(digests.items()), sorted(tree.directories), sorted(tree.links.items())]
+    return digest_of(json.dumps(facts, default=_plain).encode()).hex()
 
 
 def _versions(run: RunOptions, client: Client) -> Iterator[object]:

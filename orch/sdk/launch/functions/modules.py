@@ -15,13 +15,15 @@ import sys
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
+from importlib.machinery import ModuleSpec
 from pathlib import Path
 from types import ModuleType
 from typing import Any, Final, TypeAlias
 
 from orch.common.imported_files import PROVIDED, SourceFile, is_installed, read_source
 from orch.sdk.launch.functions.sources import source_of
-from orch.sdk.launch.uploads.project_files import files_of
+from orch.sdk.launch.uploads.kept_surveys import from_survey
+from orch.sdk.launch.uploads.project_files import paths_in, survey_package
 from orch.sdk.launch.uploads.upload import size_of
 from orch.task.calls.pickling import log_once
 
@@ -103,15 +105,18 @@ def _file_of(module: object) -> Any:
     return getattr(module, "__dict__", {}).get("__file__")
 
 
+def _spec_of(name: str) -> ModuleSpec | None:
+    try:
+        return importlib.util.find_spec(name)
+    except ImportError, ValueError:
+        return None
+
+
 def _locations(name: str) -> dict[Path, bool]:
     """The file or the directories of an own module, each with whether it is a directory. Imports nothing."""
     if name in PROVIDED or not name.isidentifier():
         return {}
-    try:
-        spec = importlib.util.find_spec(name)
-    except ImportError, ValueError:
-        return {}
-    if spec is None:
+    if (spec := _spec_of(name)) is None:
         return {}
     directories = spec.submodule_search_locations
     places = directories or ([spec.origin] if spec.origin and spec.has_location else [])
@@ -133,7 +138,7 @@ def _package(name: str, first: FirstSources) -> Package | None:
     for location, is_directory in locations.items():
         imported = _imported_files(location, loaded) if is_directory else _imported_file(location, loaded.get(name))
         if is_directory:  # any directory would pass for a namespace package
-            paths = files_of(location) if next(location.rglob("*.py"), None) else []
+            paths = _files_in(location) if next(location.rglob("*.py"), None) else []
         else:
             paths = [] if imported else [location]
         others = [path for path in paths if path not in imported and path.is_file()]
@@ -144,6 +149,10 @@ def _package(name: str, first: FirstSources) -> Package | None:
         return None
     first[name] = seen
     return Package(name, files, loaded)
+
+
+def _files_in(package: Path) -> list[Path]:
+    return from_survey(("package", package, Path.cwd()), lambda: survey_package(package), paths_in)
 
 
 def _imported_file(path: Path, module: ModuleType | None) -> Contents:
@@ -212,8 +221,16 @@ class OwnModules:
             if name == ANY_MODULE:
                 guessed.update(_importable())
             elif (package := (_package if is_named else _small_package)(name, self._first)) is not None:
+                _warn_if_large(package)  # before the long reading of its modules
                 self.packages.append(package)
                 (named if is_named else guessed).update(*package.imports())
+
+    @property
+    def needs_no_files(self) -> bool:
+        """Whether the code imports only what is installed, so that no new or edited file can concern it."""
+        if self.packages or ANY_MODULE in self._seen:
+            return False
+        return all(name in sys.modules or not name or _spec_of(name) is not None for name in self._seen)
 
     def loaded(self) -> dict[str, ModuleType]:
         """The modules of the packages that the caller has imported."""
@@ -223,7 +240,6 @@ class OwnModules:
         """The input's files, and the directories to import from. A module below `base` keeps its place there."""
         entries, paths = dict[str, bytes | Path](), dict[str, None]()
         for package in sorted(self.packages, key=lambda one: one.name):
-            _warn_if_large(package)
             entries.update(_metadata(package.name))
             for location, files in package.files.items():
                 name = f"{package.name}.{location.name.partition('.')[2]}" if location in files else package.name

@@ -163,14 +163,24 @@ def is_bare_name(pattern: str | Path) -> bool:
     return "/" not in text and os.sep not in text and text not in ("", ".", "..")
 
 
-def files_of(root: Path) -> list[Path]:
-    """The files of a package that git would show, links to such files included. They must pass `further_files`.
+def survey_package(root: Path) -> Tree:
+    """What git would show of a package. Its files must pass `further_files`.
 
     Outside a checkout, the `.gitignore` files from the current directory down apply. Raises: BadRequest, OSError.
     """
     tree = Tree(root.resolve())
     _add_directory("", Ignored(tree.root, "", Path.cwd().resolve()), into=tree)
     _drop_loose_links(tree)
+    return tree
+
+
+def files_of(package: Path) -> list[Path]:
+    """As `survey_package`."""
+    return paths_in(survey_package(package))
+
+
+def paths_in(tree: Tree) -> list[Path]:
+    """The paths of the files, links to files included."""
     links = [name for name, target in tree.links.items() if target.is_file()]
     return [tree.root / name for name in (*tree.files, *links)]
 

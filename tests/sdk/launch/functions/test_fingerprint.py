@@ -1,5 +1,6 @@
 """Each edit that a new run would see gives a kept call another fingerprint, and nothing else does."""
 
+import copy
 import importlib
 import itertools
 import os
@@ -14,8 +15,9 @@ import orch
 from orch.sdk.client import api
 from orch.sdk.kept_worker import kept_workers
 from orch.sdk.launch.functions import fingerprint
+from orch.sdk.launch.uploads import kept_surveys
 from tests.support.cases import cases
-from tests.support.projects import write
+from tests.support.projects import backdate, write
 
 MAIN = """
 import helper
@@ -133,11 +135,16 @@ EDITS = {
 }
 
 
+@pytest.mark.parametrize("watched_from", [1, 1000], ids=["watched", "looked at"])
 @pytest.mark.parametrize("edit", EDITS)
-def test_which_edits_need_a_new_worker(project, edit):
+def test_which_edits_need_a_new_worker(project, edit, watched_from, monkeypatch):
+    monkeypatch.setattr(kept_surveys, "WATCHED_FROM", watched_from)
+    monkeypatch.setattr(kept_surveys, "is_settled", lambda *_: True)
     settings, change, needs_worker = EDITS[edit]
-    project.settings |= settings
+    project.settings |= copy.deepcopy(settings)
+    backdate(project.root)
     before = project.fingerprint()
+    assert project.fingerprint() == before
     change(project)
     assert (project.fingerprint() != before) == needs_worker
 

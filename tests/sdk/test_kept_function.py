@@ -1,0 +1,67 @@
+"""A kept function of a script is pickled again after each change that could alter its pickle, and only then."""
+
+import sys
+from types import ModuleType
+
+import pytest
+
+import orch
+from orch.sdk.kept_worker import kept_workers
+from orch.sdk.launch.functions import bundle
+from tests.support.cases import cases
+
+SCRIPT = """
+import xml
+TABLE = bytearray(100_000)
+class Model:
+    def __call__(self): return 1
+def helper(scale=1): return TABLE[0] * scale
+def work(value): return helper() + Model()() + LATER + xml.sub
+"""
+
+
+@pytest.fixture
+def script(monkeypatch, tmp_path):
+    """Runs a cell, calls `work`, and says whether the function was pickled, and whether its fingerprint is new."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setitem(sys.modules, "__main__", main := ModuleType("__main__"))
+    monkeypatch.setattr(kept_workers.KeptWorker, "submit", lambda *given: given[-2]())
+    builds, build = [], bundle.pickle_kept_call
+    monkeypatch.setattr(bundle, "pickle_kept_call", lambda *given, **more: builds.append(1) or build(*given, **more))
+    main.argument = 1
+    exec(SCRIPT, vars(main))
+    work = orch.function(main.work, keep_warm=60, cluster=orch.Cluster(orch.Client("http://127.0.0.1:1")))
+    fingerprints = [work.submit(1) for _ in range(2)]
+
+    def run(cell):
+        builds.clear()
+        exec(cell, vars(main))
+        fingerprints.append(work.submit(main.argument))
+        return bool(builds), fingerprints[-1] != fingerprints[-2]
+
+    yield run
+    sys.modules.pop("xml.sub", None)
+
+
+@cases(
+    "cell, is_pickled, is_new",
+    nothing=("pass", False, False),
+    another_argument=("argument = [2.5]", False, False),
+    a_write_into_a_global=("TABLE[-1] = 1", True, True),
+    an_equal_global=("TABLE = bytearray(100_000)", True, False),
+    a_helper=("def helper(): return 2", True, True),
+    a_default=("helper.__defaults__ = (2,)", True, True),
+    a_special_method=("Model.__call__ = lambda self: 2", True, True),
+    a_missing_global=("LATER = 1", True, True),
+    a_missing_module=("__import__('sys').modules['xml.sub'] = type(xml)('xml.sub')", True, True),
+    an_argument_of_a_new_class=("argument = type('Other', (), {'__module__': '__main__'})", True, False),
+)
+def test_a_call_after(script, cell, is_pickled, is_new):
+    assert script(cell) == (is_pickled, is_new)
+
+
+def test_a_module_that_was_missing_is_found_once_it_is_written(script, tmp_path, monkeypatch):
+    monkeypatch.syspath_prepend(tmp_path)
+    script("def helper():\n    import written_later")
+    (tmp_path / "written_later.py").touch()
+    assert script("__import__('importlib').invalidate_caches()") == (True, True)
