@@ -17,7 +17,7 @@ def deletions_at(source: str, line: int) -> list[str]:
     for function in functions:
         for statement in _own_statements(function):
             if statement.lineno == line and _is_worth_deleting(statement, function):
-                return [_without(statement, source)]
+                return [replaced(statement, "pass", source)]
     return []
 
 
@@ -58,8 +58,9 @@ def _names_before(statement: ast.stmt, function: Function) -> set[str]:
     return parameters | _stored_names(list(earlier))
 
 
-def _without(statement: ast.stmt, source: str) -> str:
+def replaced(node: ast.stmt | ast.expr, text: str, source: str) -> str:
+    """The source with this text in the place of a node."""
     lines = source.encode().splitlines(keepends=True)  # the columns of a syntax tree count bytes
-    first, last = statement.lineno - 1, (statement.end_lineno or statement.lineno) - 1
-    replacement = lines[first][: statement.col_offset] + b"pass" + lines[last][statement.end_col_offset :]
+    first, last = node.lineno - 1, (node.end_lineno or node.lineno) - 1
+    replacement = lines[first][: node.col_offset] + text.encode() + lines[last][node.end_col_offset :]
     return b"".join([*lines[:first], replacement, *lines[last + 1 :]]).decode()

@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from scripts.strength.deletions import deletions_at
 from scripts.strength.lines import import_lines
+from scripts.strength.omissions import omissions_at
 
 Changes = Callable[[str, int, Random], list[str]]
 """Returns mutated copies of a source, for one line."""
@@ -32,7 +33,7 @@ def draw(root: Path, lines: Mapping[str, Sequence[int]], seed: int, changes_at: 
         source = (root / path).read_text(encoding="utf-8")
         if line in import_lines(source):
             continue
-        candidates = (*changes_at(source, line, rng), *deletions_at(source, line))
+        candidates = (*changes_at(source, line, rng), *deletions_at(source, line), *omissions_at(source, line))
         if usable := [code for code in candidates if code != source and _compiles(code)]:
             yield Mutant(path, line, rng.choice(usable))
 

@@ -7,6 +7,7 @@ import pytest
 
 from scripts.strength.deletions import deletions_at
 from scripts.strength.lines import added_by, all_lines, changed_lines
+from scripts.strength.omissions import omissions_at
 from scripts.strength.sample import draw
 from scripts.strength.selection import imports, reaching, related_files, within_budget
 
@@ -121,6 +122,21 @@ def test_a_diff_adds_no_line_by_a_removal_or_by_text_that_looks_like_a_header():
 def test_which_statements_are_deleted(statement, is_deleted):
     source = "async def leave(queue):\n    known = 1\n    {}  # why\n    return known\n"
     assert deletions_at(source.format(statement), 3) == [source.format("pass")] * is_deleted
+
+
+@pytest.mark.parametrize(
+    ("source", "line", "mutants"),
+    [
+        ("x = a and b", 1, ["x = (b)", "x = (a)"]),
+        ("x = (\n  a\n  or b\n  or c\n)", 3, ["x = (\n  (a or c)\n)"]),
+        ("@route('/', needs=READ)\ndef f(): pass", 1, ["@route('/')\ndef f(): pass"]),
+        ("class A:\n  x = about('é', restarts=True)", 2, ["class A:\n  x = about('é')"]),
+        ("def f():\n  send(timeout=1)", 2, []),
+        ("f = lambda: send(timeout=1)", 1, []),
+    ],
+)
+def test_which_parts_of_an_expression_are_left_out(source, line, mutants):
+    assert omissions_at(source, line) == mutants
 
 
 def test_neither_a_last_return_nor_a_statement_of_a_module_is_deleted():
