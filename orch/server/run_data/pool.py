@@ -41,7 +41,7 @@ class Pool(ABC):
         self.is_loaded = False
         self.used = 0.0
         self._leader = leader
-        self._is_current = lambda: is_current(self)
+        self._is_current: Callable[[], bool] = lambda: is_current(self)
         self._counting: asyncio.Task[None] | None = None
 
     async def load(self) -> None:
