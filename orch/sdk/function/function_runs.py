@@ -74,10 +74,6 @@ def _check_keep_warm(settings: FunctionSettings) -> None:
 
 
 def start_call(function: Callable[..., Any], settings: FunctionSettings, owner: Owner, call: Call) -> JobHandle:
-    if settings.get("keep_warm") is not None:
-        from orch.sdk.kept_worker import kept_function  # most programs do without
-
-        return kept_function.submit(function, settings, owner, call)
     return _start(function, settings, owner, [call], 1)
 
 

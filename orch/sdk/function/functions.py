@@ -64,7 +64,12 @@ class Function[**P, R](RecognizedFunction):
         from orch.sdk.function.function_runs import start_call
         from orch.sdk.launch.project.defaults import with_defaults
 
-        return start_call(self._function, with_defaults(self._settings, "call"), self._owner, (args, kwargs))
+        settings = with_defaults(self._settings, "call")
+        if settings.get("keep_warm") is None:
+            return start_call(self._function, settings, self._owner, (args, kwargs))
+        from orch.sdk.kept_worker import kept_function  # most programs do without
+
+        return kept_function.submit(self._function, settings, self._owner, (args, kwargs))
 
     @overload
     def map(
