@@ -84,12 +84,9 @@ def _field(hint: Any) -> Field:
     if origin is Required:
         return _field(inner[0])._replace(required=True)
     if origin is Annotated:
-        extras = [Field(meaning=extra) if isinstance(extra, str) else extra for extra in inner[1:]]
-        given = {
-            name: value
-            for extra in extras
-            for name, value in extra._asdict().items()
-            if value != getattr(Field(), name)
+        extras = [{"meaning": extra} if isinstance(extra, str) else extra._asdict() for extra in inner[1:]]
+        given: dict[str, Any] = {
+            name: value for extra in extras for name, value in extra.items() if value != Field._field_defaults[name]
         }
         return _field(inner[0])._replace(**given)
     if origin is UnionType:  # the other types are those of other drivers

@@ -12,6 +12,7 @@ from orch.model.errors import OrchError, Problem
 
 if TYPE_CHECKING:
     from orch.cli.command import Call
+    from orch.model.responses import JobProblem
 
 RED: Final = "1;31"
 YELLOW: Final = "1;33"
@@ -74,11 +75,28 @@ def located(text: str, found: JobFile, *, are_warnings: bool = False) -> tuple[P
     here = [one for one in checked_here(found, in_new_cluster=True) if one.is_warning == are_warnings]
     problems: dict[Problem, None] = {}
     for point in _points(text):
-        if any(point.endswith(f": {known.message}") for known in found.warnings):
-            continue  # found while parsing, with its position
+        if _is_known(point, found):
+            continue
         matching = [one for one in here if one.message.startswith(point)]
         problems |= dict.fromkeys(matching or [Problem(point, file=found.name, is_warning=are_warnings)])
     return tuple(problems)
+
+
+def explained(listed: Iterable[JobProblem], found: JobFile) -> tuple[Problem, ...]:
+    """Attach file positions to the problems that a server has listed with their fields."""
+    from orch.model.spec.files.places import placed
+
+    problems = (
+        Problem(one["Message"], path=one["Path"], hint=one["Hint"], is_warning=one["IsWarning"])
+        for one in listed
+        if not _is_known(one["Message"], found)
+    )
+    return tuple(dict.fromkeys(placed(one, found.job, found.name) for one in problems))
+
+
+def _is_known(message: str, found: JobFile) -> bool:
+    """Whether the problem was found while parsing, with its position."""
+    return any(message.endswith(f": {known.message}") for known in found.warnings)
 
 
 def show_warnings(call: Call, text: str, found: JobFile) -> None:

@@ -10,13 +10,23 @@ from orch.model.responses.shape import Sent
 from orch.model.responses.storage import CSIVolume, HostVolume
 
 
+class JobProblem(TypedDict):
+    """One error or warning. `Path` names its field, as in `TaskGroups[0].Tasks[1].Driver`."""
+
+    Message: str
+    Path: str
+    Hint: str
+    IsWarning: bool
+
+
 class JobValidateResponse(TypedDict):
-    """A job's validation errors and warnings."""
+    """A job's validation errors and warnings. With `Explain` in the request, `Problems` lists them one by one."""
 
     DriverConfigValidated: bool
     ValidationErrors: list[str] | None
     Error: str
     Warnings: str
+    Problems: NotRequired[list[JobProblem]]
 
 
 class JobVersionsResponse(TypedDict):

@@ -12,9 +12,8 @@ from orch.model.jobs.job import Job
 from orch.model.lang.hcl.scope import Host
 from orch.model.lang.hcl.variables import Inputs
 from orch.model.spec.canonicalize import DEFAULT_PRIORITY, canonicalize
-from orch.model.spec.files.hints import word_hint
 from orch.model.spec.files.parse_file import ParsedFile, api_document, parse_file
-from orch.model.spec.files.places import Placed, in_file, is_written, located, place_of, value_at, written_path
+from orch.model.spec.files.places import Placed, in_file, is_written, placed
 from orch.model.spec.intake.prepare import from_api_json, prepare_job
 from orch.model.spec.intake.server import to_job
 from orch.model.spec.intake.settings import ANY_CLUSTER, ServerSettings
@@ -83,7 +82,7 @@ def check(document: Mapping[str, Any], filename: str, settings: ServerSettings =
     if complete.get("Priority") is None:
         job = job.changed(priority=0)  # the cluster fills in its `job_default_priority`
     problems = unread or prepare_job(job, settings, complete).problems
-    return CheckedJob(job, tuple(sorted((_placed(one, complete, filename) for one in problems), key=in_file)))
+    return CheckedJob(job, tuple(sorted((placed(one, complete, filename) for one in problems), key=in_file)))
 
 
 def all_problems(parsed: ParsedFile, filename: str) -> tuple[Problem, ...]:
@@ -100,15 +99,6 @@ def all_problems(parsed: ParsedFile, filename: str) -> tuple[Problem, ...]:
         if is_written(parsed.job, one.path) and (one.file, one.line) not in known
     ]
     return tuple(sorted((*parsed.problems, *more), key=in_file))
-
-
-def _placed(problem: Problem, job: Mapping[str, Any], filename: str) -> Problem:
-    """Add the source position and a hint to a problem. A job that came as API JSON gets only the file name."""
-    path = written_path(job, problem.path)
-    if not problem.hint:
-        problem = replace(problem, hint=word_hint(path, value_at(job, path), problem.message))
-    where = place_of(job, path) if path else None
-    return replace(problem, file=filename) if where is None else located(problem, where)
 
 
 def _flags(variables: Mapping[str, object]) -> Iterator[str]:

@@ -54,6 +54,16 @@ def test_the_errors_are_bounded() -> None:
     assert errors[-1].endswith("more problems than are listed here")
 
 
+def test_the_cli_places_a_servers_warning_without_validating_the_job_again(address: str, tmp_path: Path) -> None:
+    service = 'service {\nname = "s"\nprovider = "nomad"\n}'
+    (tmp_path / "j.hcl").write_text(f'job "j" {{\ngroup "g" {{\n{service}\ntask "t" {{ driver = "plugin" }}\n}}\n}}\n')
+    code = f"import sys, orch.cli.main as cli; cli.main(('job', 'validate', '-address={address}', 'j.hcl')); "
+    code += "print('pydantic' in sys.modules)"
+    done = subprocess.run([sys.executable, "-c", code], cwd=tmp_path, capture_output=True, text=True, check=True)
+    assert done.stderr.startswith('j.hcl:2:1: warning: group "g" has services and no shutdown_delay')
+    assert done.stdout.split()[-1] == "False"
+
+
 def test_the_cli_shows_the_error_once(address: str, tmp_path: Path) -> None:
     file = tmp_path / "slip.hcl"
     file.write_text('job "slip" {\ngroup "g" {\ntask "t" {\ndriver = "exec"\nconfig { comand = "true" }\n}\n}\n}\n')

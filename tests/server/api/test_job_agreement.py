@@ -14,6 +14,7 @@ from orch.model.errors import Forbidden, OrchError
 from orch.model.scheduling.evaluation import SchedulerConfig
 from orch.model.spec.load import load
 from orch.sdk.client.async_client import AsyncClient
+from orch.server.api.routes.job_checks import LARGE_JOB
 from tests.support.cluster import local_cluster
 from tests.support.secured import job_of, shell_task
 
@@ -41,9 +42,9 @@ async def test_validate_plan_and_run_agree_at_any_size(tmp_path: Path) -> None:
     ):
         for size, fields, expected in (
             (0, {"Priority": 150}, ""),
-            (70_000, {"Priority": 150}, ""),
+            (LARGE_JOB, {"Priority": 150}, ""),
             (0, {"group": {"Count": 6}}, "job_max_count is 5"),
-            (70_000, {"group": {"Count": 6}}, "job_max_count is 5"),
+            (LARGE_JOB, {"group": {"Count": 6}}, "job_max_count is 5"),
             (9 << 20, {}, "move data into artifacts"),
         ):
             errors = await errors_of(client, job_of("j", shell_task("true"), Meta={"pad": "x" * size}, **fields))

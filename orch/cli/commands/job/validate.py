@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from orch.cli.command import Call, command
-from orch.cli.display.wrong_file import JobFile, checked_here, format_problems, located
+from orch.cli.display.wrong_file import JobFile, checked_here, explained, format_problems, located
 from orch.cli.failure import has_responded
 from orch.cli.files.jobfile import FLAGS, place_of, read_job, reject_wrong_configs
 from orch.model import responses
@@ -21,7 +21,7 @@ def validate(call: Call) -> int:
     found = read_job(call, call.args[0])
     with call.trying("Error: cannot validate the job"):
         try:
-            response = call.read(api.put_validate_job({"Job": found.job}, **place_of(found.job)))
+            response = call.read(api.put_validate_job({"Job": found.job, "Explain": True}, **place_of(found.job)))
         except SystemFailure as error:
             if has_responded(error):
                 raise
@@ -32,7 +32,9 @@ def validate(call: Call) -> int:
     if response is None:
         call.warn(call.colour(f"Checked without a cluster: no server responds at {call.client.address}.\n", "33"))
         problems = checked_here(found)
-    else:
+    elif "Problems" in response:
+        problems = explained(response["Problems"], found)
+    else:  # a server of the previous release
         wrong = response["Error"] or "\n".join(response["ValidationErrors"] or ())
         problems = located(wrong, found) + located(response["Warnings"], found, are_warnings=True)
     if problems := found.warnings + problems:

@@ -29,6 +29,8 @@ def read_body(
         return _read_static(body, schema, into=into, partial=partial)
     extended = BodySchema(schema.attributes, (*schema.blocks, DYNAMIC_BLOCK))
     content = _read_static(body, extended, into=into, partial=partial)
+    if all(block.type != DYNAMIC_BLOCK.type for block in content.blocks):
+        return content
     rules = {rule.type: rule for rule in schema.blocks}
     blocks: list[Block] = []
     for block in content.blocks:
@@ -107,7 +109,7 @@ def _read_static(body: Body, schema: BodySchema, *, into: Diagnostics, partial: 
         elif rule.required:
             detail = f'Add the required attribute "{rule.name}".'
             into.error("Attribute not set", detail, body.missing_range)
-    rules = {rule.type: rule for rule in schema.blocks}
+    rules = {rule.type: rule for rule in schema.blocks} if body.blocks else {}
     blocks: list[Block] = []
     for block in body.blocks:
         found = rules.get(block.type)

@@ -85,8 +85,9 @@ def _by_table(kind: BlockType, content: Content, block: Block, scope: Scope, *, 
         values[field.json] = read_value(field, attribute.expression, scope, into=into)
         places[field.json] = attribute.expression.range
         _doubt(field.examples, values[field.json], attribute.expression.range, into=into)
-    for name, field in kind.by_hcl.items():
-        blocks = content.blocks_of(name) if field.is_body else ()
+    present = {one.type for one in content.blocks}
+    for name, field in kind.by_hcl.items() if present else ():
+        blocks = content.blocks_of(name) if name in present and field.is_body else ()
         if blocks and name in content.attributes:
             first = content.attributes[name].range
             detail = f"There is already a {name} block at {first}. Merge the two."

@@ -10,6 +10,7 @@ from typing import Any, Final
 from orch.model.errors import Problem
 from orch.model.lang.hcl.diagnostics import Range
 from orch.model.lang.hcl.source import count_graphemes
+from orch.model.spec.files.hints import word_hint
 
 LONGEST_LINE: Final = 500
 """A problem does not quote a source line longer than this."""
@@ -80,6 +81,15 @@ def _walk(job: Any, path: str) -> tuple[Any, tuple[Range | None, Range | None]]:
         if here is None:
             break
     return here, (field, block)
+
+
+def placed(problem: Problem, job: Mapping[str, Any], filename: str) -> Problem:
+    """Add the source position and a hint to a problem. A job that came as API JSON gets only the file name."""
+    path = written_path(job, problem.path)
+    if not problem.hint:
+        problem = replace(problem, hint=word_hint(path, value_at(job, path), problem.message))
+    where = place_of(job, path) if path else None
+    return replace(problem, file=filename) if where is None else located(problem, where)
 
 
 def located(problem: Problem, where: Range) -> Problem:

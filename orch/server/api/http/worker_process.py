@@ -21,13 +21,14 @@ import msgspec
 import orch
 from orch.common.limits.turns import Turns
 from orch.common.platform import LINUX, WINDOWS, processes
+from orch.model import responses
 from orch.model.encoding.codec import pack, unpack
 from orch.model.errors import BadRequest, OrchError
 from orch.model.lang.hcl import Diagnostic, parse_hcl
 from orch.model.lang.hcl.scope import Host
 from orch.model.record import Record
 from orch.model.spec.canonicalize import DEFAULT_PRIORITY
-from orch.model.spec.intake.prepare import PreparedJob, prepare
+from orch.model.spec.intake.prepare import prepare
 from orch.model.spec.intake.settings import ServerSettings
 from orch.model.spec.intake.submission import API_VARIABLES
 from orch.model.spec.load import parse_api
@@ -66,6 +67,7 @@ class ValidateRequest(Record):
 
     document: bytes = b""
     settings: ServerSettings = msgspec.field(default_factory=ServerSettings)
+    explain: bool = False
 
 
 async def run_in_worker(task: str, request: Record, namespace: str = NO_NAMESPACE) -> bytes:
@@ -126,27 +128,27 @@ def _listed(diagnostics: Iterable[Diagnostic]) -> str:
     return "\n".join(str(one) for one in diagnostics if one.severity == "error")
 
 
-def validation_response(checked: PreparedJob) -> dict[str, Any]:
-    """The response to a job validation that has not checked the drivers' configurations."""
-    return {
-        "DriverConfigValidated": False,
+def validate_job(document: object, settings: ServerSettings, *, explain: bool) -> responses.JobValidateResponse:
+    """Validate a job's JSON, with the `config` blocks of built-in drivers."""
+    checked = prepare(document, settings)
+    if not checked.unreadable:
+        checked = check_configs(document).added_to(checked)
+    response: responses.JobValidateResponse = {
+        "DriverConfigValidated": not checked.unreadable and knows_every_driver(document),
         "ValidationErrors": [str(fault) for fault in checked.faults] or None,
         "Error": checked.error,
         "Warnings": checked.warnings,
     }
+    if explain:
+        response["Problems"] = [
+            {"Message": one.message, "Path": one.path, "Hint": one.hint, "IsWarning": one.is_warning}
+            for one in checked.problems
+        ]
+    return response
 
 
-def validate_job(document: object, settings: ServerSettings) -> dict[str, Any]:
-    """Validate a job's JSON, with the `config` blocks of built-in drivers."""
-    checked = prepare(document, settings)
-    if checked.unreadable:
-        return validation_response(checked)
-    response = validation_response(check_configs(document).added_to(checked))
-    return response | {"DriverConfigValidated": knows_every_driver(document)}
-
-
-def _validate(request: ValidateRequest) -> dict[str, Any]:
-    return validate_job(unpack(request.document, Any), request.settings)
+def _validate(request: ValidateRequest) -> responses.JobValidateResponse:
+    return validate_job(unpack(request.document, Any), request.settings, explain=request.explain)
 
 
 def _forecast(data: bytes) -> Record:

@@ -38,10 +38,13 @@ from orch.server.api.http.worker_process import ParseRequest, ValidateRequest, r
 from orch.server.api.http.worker_process import parse as parse_file
 from orch.server.api.routes.job_writes import accept_configs, check_document, job_document, off_loop
 from orch.server.api.routes.multiregion import local_copy
-from orch.server.server import LARGE_JOB, Server
+from orch.server.server import Server
 
 LARGE_FILE: Final = 32 << 10
 """Characters from which a job file is parsed in a worker process."""
+LARGE_JOB: Final = 1 << 20
+MANY_BLOCKS: Final = 10_000
+"""A job with more bytes or objects is validated in a worker process, whose start outlasts a smaller job's checks."""
 DIFF_HIDDEN: Final = "The diff omits field values because the token lacks the read-job capability in this namespace."
 
 
@@ -145,9 +148,10 @@ def _planned(done: DryRun, acl: ACL, *, with_diff: bool, warnings: str, now: int
 
 
 class JobValidateRequest(Record):
-    """A job to validate."""
+    """A job to validate. `explain`: also return each error and warning with its field."""
 
     job: Any = None
+    explain: bool = False
 
 
 @call(
@@ -159,15 +163,18 @@ class JobValidateRequest(Record):
 )
 async def validate(server: Server, query: Query) -> Any:
     """Validate a job."""
-    job = query.read(JobValidateRequest).job
-    if job is None:
+    request = query.read(JobValidateRequest)
+    if (job := request.job) is None:
         raise BadRequest('the body has no job: send {"Job": {...}}')
     await off_loop(query, partial(check_document, job))
     job = local_copy(server, await off_loop(query, partial(_in_readable_namespace, query, job)), is_plan=False)
     settings = server.context().job_settings(server.state())
-    if len(document := await off_loop(query, partial(pack, job))) <= LARGE_JOB:
-        return await asyncio.to_thread(validate_job, job, settings)
-    task = ValidateRequest(document=document, settings=settings)
+    text = await off_loop(query, partial(msgspec.json.encode, job))
+    if len(text) <= LARGE_JOB and text.count(b"{") <= MANY_BLOCKS:
+        return await asyncio.to_thread(validate_job, job, settings, explain=request.explain)
+    task = ValidateRequest(
+        document=await off_loop(query, partial(pack, job)), settings=settings, explain=request.explain
+    )
     return msgspec.Raw(await run_in_worker("validate", task, callers.namespace()))
 
 

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from orch.server.api.routes.job_checks import LARGE_FILE
+from orch.server.api.routes.job_checks import LARGE_FILE, LARGE_JOB
 
 PADDING = "#" + "x" * LARGE_FILE + "\n"
 FILE = 'job "a" {\n  group "g" {\n    task "t" {\n      driver = "raw_exec"\n    }\n  }\n}\n'
@@ -33,8 +33,10 @@ def test_a_large_job_validates_like_a_small_job(address: str) -> None:
     def check(padding: str) -> Any:
         task = {"Name": "t", "Driver": "", "Meta": {"k": padding}}
         job = {"ID": "a", "Type": "batch", "TaskGroups": [{"Name": "g", "Tasks": [task]}], "NodePool": "nowhere"}
-        request = urllib.request.Request(f"{address}/v1/validate/job", json.dumps({"Job": job}).encode(), method="PUT")
+        body = json.dumps({"Job": job, "Explain": True}).encode()
+        request = urllib.request.Request(f"{address}/v1/validate/job", body, method="PUT")
         with urllib.request.urlopen(request, timeout=60) as response:
             return json.load(response)
 
-    assert check("x" * 100_000) == check("x")
+    assert check("x" * LARGE_JOB) == (small := check("x"))
+    assert "TaskGroups[0].Tasks[0].Driver" in [one["Path"] for one in small["Problems"]]
