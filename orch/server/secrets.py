@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from orch.common.clock import Clock, Ids
 from orch.common.protocols import to_server
 from orch.common.protocols.messages import ReadVariables, SignIdentity
+from orch.common.protocols.watch_messages import CatalogResult
 from orch.common.storage.audit_log import AuditLog
 from orch.common.storage.keyring import Keyring, key_id_of
 from orch.core.acl.acl import ACL, MANAGEMENT
@@ -104,12 +105,11 @@ class Secrets:
 
         Raises: Forbidden for a variable that the task may not read; submitting a job must not reveal every secret.
         """
-        _check_node(request.node_id, request.secret_id, state)
-        acl = self._acl_of(request, state) if self._has_acl else MANAGEMENT
+        acl = self._acl_of(request, state)
         if request.path:
             found = state.variable(request.namespace, request.path)
-            if request.only_metadata and any(acl.allows_variable(request.namespace, request.path, one) for one in SEES):
-                return None if found is None else replace(found, data=b"", key_id="", lock=None)
+            if request.only_metadata and _allows(acl, request):
+                return found and _metadata(found)
             is_allowed = acl.allows_variable(request.namespace, request.path, "read")
             if found is not None or not is_allowed:
                 self._record(request, found.modify_index if found and is_allowed else None)
@@ -119,6 +119,20 @@ class Secrets:
             return None if found is None else self.items(found, state)
         paths = [one.path for one in state.variables(request.namespace) if one.path.startswith(request.prefix)]
         return sorted(path for path in paths if acl.allows_variable(request.namespace, path, "list"))
+
+    def read_ahead(self, request: ReadVariables, state: Snapshot) -> CatalogResult | None:
+        """A variable that a task is likely to read; None if the task may not.
+
+        That is no denial for the audit log, because the task may never ask. Raises: Forbidden for another node's task.
+        """
+        if not _allows(self._acl_of(request, state), request):
+            return None
+        if (found := state.variable(request.namespace, request.path)) is None:
+            return CatalogResult()
+        if request.only_metadata:
+            return CatalogResult(metadata=_metadata(found))
+        self._record(request, found.modify_index)
+        return CatalogResult(metadata=_metadata(found), items=self.items(found, state))
 
     def _record(self, request: ReadVariables, version: int | None) -> None:
         """Audit a task's first read of each version of a variable; templates poll. `version` is None for a denial."""
@@ -137,6 +151,9 @@ class Secrets:
         self.audit.write(self._clock.now(), entry)
 
     def _acl_of(self, request: ReadVariables, state: Snapshot) -> ACL:
+        _check_node(request.node_id, request.secret_id, state)
+        if not self._has_acl:
+            return MANAGEMENT
         alloc_on_node(state, request.alloc_id, request.node_id)
         claims = {"nomad_allocation_id": request.alloc_id, "nomad_task": request.task}
         return principal_of_claims(state, claims).acl
@@ -179,6 +196,15 @@ class Secrets:
 def active_key(state: Snapshot) -> RootKey | None:
     """The root key that currently encrypts and signs."""
     return next((key for key in state.root_keys() if key.state == "active"), None)
+
+
+def _allows(acl: ACL, request: ReadVariables) -> bool:
+    capabilities = SEES if request.only_metadata else ("read",)
+    return any(acl.allows_variable(request.namespace, request.path, one) for one in capabilities)
+
+
+def _metadata(variable: StoredVariable) -> StoredVariable:
+    return replace(variable, data=b"", key_id="", lock=None)
 
 
 def _key_of(token: str, state: Snapshot) -> RootKey:

@@ -45,6 +45,7 @@ from orch.model.run_data.names import CacheSum
 from orch.server import catalog, job_intake
 from orch.server.api_state import ApiState
 from orch.server.broker import broker_name
+from orch.server.catalog_batch import read_catalog
 from orch.server.catalog_watch import CatalogWatch
 from orch.server.consensus.raft_transport import IncomingSnapshots, RaftTransport
 from orch.server.consensus.removal import removal_error
@@ -73,8 +74,6 @@ log: Final = logging.getLogger("orch.server")
 
 PLACE_SECONDS: Final = 5.0
 """How often a server without a leader checks whether it is still in the Raft peer set."""
-LARGE_JOB: Final = 64 << 10
-"""Jobs of at least this many bytes are validated in a worker process, unless they are being registered."""
 
 Loop: TypeAlias = Callable[[], Awaitable[None]]
 """Background work, which can start again after a fault."""
@@ -270,6 +269,7 @@ class Server:
         yield to_server.SYNC_FAKE_NODES.bind(lambda request: self._leading.fake_nodes.sync(request))
 
         yield to_server.FIND_SERVICES.bind(lambda request: catalog.find_services(self.state(), request))
+        yield to_server.READ_CATALOG.bind(lambda request: read_catalog(self.state(), self.secrets, request))
         yield to_server.WATCH_CATALOG.bind(CatalogWatch(self.replica, self.secrets, self._wakeups).watch)
         yield to_server.FIND_ALLOC.bind(lambda request: catalog.find_alloc(self.state(), request))
         yield to_server.CLAIM_VOLUME.bind(lambda request: self._leader_state.volumes.claim(request))

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from orch.common.interfaces import Driver
+from orch.common.interfaces import Driver, Lookup
 from orch.core.run_data import protocol
 from orch.drivers.catalog import open_client
 from orch.model.allocs.alloc import RUN, STOP, Allocation
@@ -29,6 +29,7 @@ from orch.model.tenants.shares import OverShare, Owner
 from orch.model.volumes.csi import VolumeGrant
 from orch.node.config import ClientConfig
 from orch.node.processes.executor import Supervisors
+from orch.node.templates.lookups import look_up
 from tests.support.ports import free_port
 from tests.support.wait import TIMEOUT, wait_until
 
@@ -63,6 +64,9 @@ class FakeServers:
 
     def variables(self, namespace: str, prefix: str, alloc_id: str, task: str) -> tuple[str, ...]:
         return tuple(sorted(path for path in self.stored.copy() if path.startswith(prefix)))
+
+    def look_up_many(self, lookups: Sequence[Lookup], alloc_id: str, task: str) -> Mapping[Lookup, object]:
+        return {one: look_up(self, one, alloc_id, task) for one in lookups}
 
     def has_ended(self, alloc_id: str) -> bool:
         return True

@@ -6,7 +6,7 @@ import socket
 from asyncio import StreamReader, StreamWriter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
-from typing import Any, NamedTuple, Protocol
+from typing import Any, Literal, NamedTuple, Protocol
 
 from orch.common.interfaces.drivers import (
     Device,
@@ -52,6 +52,7 @@ __all__ = [
     "ExitResult",
     "Host",
     "LogFiles",
+    "Lookup",
     "MakesSandboxes",
     "Mount",
     "NetworkSpec",
@@ -112,6 +113,14 @@ class NodeStore(Protocol):
         """Flush pending writes, and close the store."""
 
 
+class Lookup(NamedTuple):
+    """A read of a variable's items, of a variable's metadata, or of a service's instances."""
+
+    kind: Literal["variable", "metadata", "services"]
+    namespace: str
+    name: str
+
+
 class Servers(Protocol):
     """The server RPCs that running tasks need. Each call has its own deadline; a failure is a `SystemFailure`."""
 
@@ -132,6 +141,9 @@ class Servers(Protocol):
 
     def variables(self, namespace: str, prefix: str, alloc_id: str, task: str) -> tuple[str, ...]:
         """Paths of the variables below a prefix that this task may read."""
+
+    def look_up_many(self, lookups: Sequence[Lookup], alloc_id: str, task: str) -> Mapping[Lookup, object]:
+        """The results of many reads, in few calls. A read that fails is left out, and its own call gives the error."""
 
     def has_ended(self, alloc_id: str) -> bool:
         """Whether an allocation on any node is terminal or has been garbage-collected."""

@@ -10,7 +10,15 @@ from orch.common.logs.recent_log import LogLine, ReadLog
 from orch.common.protocols import messages
 from orch.common.protocols.ledger_messages import RayReading, WatchRay
 from orch.common.protocols.status import GroupHealth, LeaderFacts, ServerFacts
-from orch.common.protocols.watch_messages import CatalogChanges, HeardNodes, NodeChanges, WatchCatalog, WatchNodes
+from orch.common.protocols.watch_messages import (
+    CatalogChanges,
+    CatalogResult,
+    HeardNodes,
+    NodeChanges,
+    ReadCatalog,
+    WatchCatalog,
+    WatchNodes,
+)
 from orch.common.rpc.streams import Parts
 from orch.common.telemetry import Measure
 from orch.model.jobs.job_history import ArchiveFailure, SpoolReport, SpoolVerdict
@@ -64,6 +72,7 @@ WATCH_NODES: Final = Method("relay.watch", WatchNodes, NodeChanges, for_leader=T
 # --- from node agents, for their tasks -------------------------------------------------------------------------------
 
 FIND_SERVICES: Final = Method("catalog.services", messages.FindServices, tuple[ServiceRegistration, ...])
+READ_CATALOG: Final = Method("catalog.read", ReadCatalog, tuple[CatalogResult | None, ...], is_secret=True)
 WATCH_CATALOG: Final = Method("catalog.watch", WatchCatalog, CatalogChanges, work=WorkClass.WAITING)
 FIND_ALLOC: Final = Method("catalog.alloc", messages.FindAlloc, messages.AllocPlace)
 SIGN_IDENTITY: Final = Method("identity.sign", messages.SignIdentity, str, is_secret=True)

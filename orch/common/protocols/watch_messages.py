@@ -18,6 +18,8 @@ LONG_WAIT_NODES: Final = 500
 """In a smaller fleet the queries are short, so that a node soon notices a hung server."""
 WAIT_MS_PER_NODE: Final = 60
 LONGEST_WAIT_MS: Final = 300_000
+MOST_READS: Final = 256
+"""The reads in one `ReadCatalog`."""
 
 
 class HeardNodes(Record):
@@ -49,6 +51,27 @@ class NodeChanges(Record):
     changed: Mapping[str, int] = {}
     servers: tuple[int, ...] = ()
     relays: tuple[int, ...] = ()
+
+
+class CatalogRead(Record):
+    """A read of services, or of one variable."""
+
+    services: FindServices | None = None
+    variables: ReadVariables | None = None
+
+
+class ReadCatalog(Record):
+    """The reads that a template is about to make. The response has the results of the first reads, at least one."""
+
+    reads: tuple[CatalogRead, ...]
+
+
+class CatalogResult(Record):
+    """The instances of a service, or a variable's metadata with its items if those were requested."""
+
+    services: tuple[ServiceRegistration, ...] = ()
+    metadata: StoredVariable | None = None
+    items: dict[str, str] | None = None
 
 
 class WatchedRead(Record):

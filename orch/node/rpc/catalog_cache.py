@@ -2,13 +2,15 @@
 
 Templates check their services and variables every few seconds. A read that has given the same result twice joins the
 query (`server/catalog_watch.py`). Data that changes all the time thus costs what it costs without the cache. In a
-large fleet, where each call counts, a result that has a version joins at once.
+large fleet, where each call counts, a result that has a version joins at once. So do the results of a batch, which
+would otherwise be read again one by one.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final, final
 
@@ -18,7 +20,11 @@ from orch.common.protocols import to_server
 from orch.common.protocols.messages import FindServices, ReadVariables
 from orch.common.protocols.watch_messages import (
     LONG_WAIT_NODES,
+    MOST_READS,
     SHORT_WAIT_MS,
+    CatalogRead,
+    CatalogResult,
+    ReadCatalog,
     WatchCatalog,
     WatchedRead,
     long_wait_ms,
@@ -72,11 +78,10 @@ class CatalogCache:
 
         Raises: the errors of `fetch`, which are never cached.
         """
-        server, known = self._servers.names[0], self._entries.get(request)
-        if known is not None and known.server == server:
-            known.used = self._loop.time()
-            cached: T = known.result
+        if (current := self._current(request)) is not None:
+            cached: T = current.result
             return cached
+        server, known = self._servers.names[0], self._entries.get(request)
         result = fetch()
         entry = _Entry(result, self._loop.time())
         is_repeated = known is not None and known.result == result
@@ -90,12 +95,41 @@ class CatalogCache:
             if self._servers.names[0] == server and (result is None) == (versioned is None):
                 entry.watched = _watched(request, version_of(versioned))
         if not self._is_closed:
-            self._loop.call_soon_threadsafe(self._add, request, entry)
+            self._loop.call_soon_threadsafe(self._add, {request: entry})
         return result
 
-    def _add(self, request: Read, entry: _Entry) -> None:
-        self._entries[request] = entry
-        if entry.watched is not None:
+    def read_many(
+        self, requests: Sequence[Read], fetch: Callable[[ReadCatalog], Sequence[CatalogResult | None]]
+    ) -> dict[Read, object]:
+        """The current results of the reads, without those that have failed."""
+        entries = {one: entry for one in requests if (entry := self._current(one)) is not None}
+        absent = [one for one in requests if one not in entries]
+        fetched: dict[Read, _Entry] = {}
+        with suppress(OrchError):  # as from a server of the previous release, which has no batches
+            while absent:
+                results = fetch(ReadCatalog(reads=tuple(map(_catalog_read, absent[:MOST_READS]))))
+                fetched |= {one: self._entry(one, got) for one, got in zip(absent, results, strict=False) if got}
+                del absent[: len(results)]
+        if not self._is_closed:
+            self._loop.call_soon_threadsafe(self._add, fetched)
+        return {one: entry.result for one, entry in (entries | fetched).items()}
+
+    def _current(self, request: Read) -> _Entry | None:
+        known = self._entries.get(request)
+        if known is None or known.server != self._servers.names[0]:
+            return None
+        known.used = self._loop.time()
+        return known
+
+    def _entry(self, request: Read, found: CatalogResult) -> _Entry:
+        if isinstance(request, FindServices):
+            return _Entry(found.services, self._loop.time(), _watched(request, version_of(found.services)))
+        result = found.metadata if request.only_metadata else found.items
+        return _Entry(result, self._loop.time(), _watched(request, version_of(found.metadata)))
+
+    def _add(self, entries: Mapping[Read, _Entry]) -> None:
+        self._entries.update(entries)
+        if any(entry.watched is not None for entry in entries.values()):
             self._has_new.set()
         if not self._is_closed and (self._task is None or self._task.done()):
             self._task = asyncio.create_task(self._run())
@@ -141,6 +175,10 @@ class CatalogCache:
         requests = list(watched)
         for place in response.changed:
             self._entries.pop(requests[place], None)
+
+
+def _catalog_read(request: Read) -> CatalogRead:
+    return CatalogRead(services=request) if isinstance(request, FindServices) else CatalogRead(variables=request)
 
 
 def _watched(request: Read, version: int) -> WatchedRead:

@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from orch.common.interfaces import Lookup
 from orch.common.protocols import to_node, to_server
 from orch.common.protocols.messages import (
     AllocPlace,
@@ -32,7 +33,7 @@ from orch.model.method import Method, Q, R
 from orch.model.tenants.security import StoredVariable
 from orch.model.tenants.shares import OverShare, Owner
 from orch.model.volumes.csi import VolumeGrant
-from orch.node.rpc.catalog_cache import CatalogCache
+from orch.node.rpc.catalog_cache import CatalogCache, Read
 
 TRY_SECONDS: Final = 20.0
 BLOB_SECONDS: Final = 80.0
@@ -89,6 +90,19 @@ class ServersForTasks:
         """The paths of the variables with this prefix."""
         request = self._read_request(alloc_id, task, namespace, prefix=prefix)
         return tuple(self._catalog.read(request, partial(self._call, to_server.VARIABLE_PATHS, request)))
+
+    def look_up_many(self, lookups: Sequence[Lookup], alloc_id: str, task: str) -> Mapping[Lookup, object]:
+        """The results of many reads, without those that have failed."""
+
+        def request_of(one: Lookup) -> Read:
+            if one.kind == "services":
+                return FindServices(namespace=one.namespace, name=one.name)
+            request = self._read_request(alloc_id, task, one.namespace, path=one.name)
+            return replace(request, only_metadata=one.kind == "metadata")
+
+        wanted = {request_of(one): one for one in lookups}
+        results = self._catalog.read_many(list(wanted), partial(self._call, to_server.READ_CATALOG))
+        return {wanted[request]: result for request, result in results.items()}
 
     def has_ended(self, alloc_id: str) -> bool:
         """Whether an allocation of any node is terminal on that node, or garbage-collected."""

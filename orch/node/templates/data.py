@@ -11,7 +11,7 @@ from typing import Any, Final, NoReturn, final
 
 from msgspec.structs import replace
 
-from orch.common.interfaces import Servers
+from orch.common.interfaces import Lookup, Servers
 from orch.model.jobs.service import ServiceRegistration
 from orch.model.lang.gotemplate import Function, Functions, PublicError, TemplateError, go
 from orch.model.lang.gotemplate.functions import FUNCTIONS
@@ -26,6 +26,7 @@ from orch.node.consul.queries import Querier
 from orch.node.fs.confined import EscapesDirectory
 from orch.node.templates import values
 from orch.node.templates.dependencies import ENV, Dependencies
+from orch.node.templates.lookups import Announce, key_of, look_up
 from orch.node.templates.task_files import TaskFiles
 from orch.node.vault.functions import vault_functions
 from orch.node.vault.secrets import VaultSecrets
@@ -67,10 +68,11 @@ class Sources:
 class TemplateData:
     """The functions for one rendering of one template. Afterwards `missing` names the data that does not exist yet."""
 
-    def __init__(self, sources: Sources, dependencies: Dependencies) -> None:
+    def __init__(self, sources: Sources, dependencies: Dependencies, announce: Announce = lambda _: None) -> None:
         self.missing: list[str] = []
         self._sources = sources
         self._dependencies = dependencies
+        self._announce = announce
         self._namespace = sources.namespace
         self._region = sources.region
         self._has_read_secrets = False
@@ -112,6 +114,13 @@ class TemplateData:
         """Keep these values, and whatever the template derives from them, out of task events."""
         self._has_read_secrets = True
         self._sources.keep_secret(secrets)
+
+    def _look_up(self, lookup: Lookup, essence: Callable[[Any], Any] = lambda value: value) -> Any:
+        sources = self._sources
+        self._announce(lookup)
+        return self.read(
+            key_of(lookup), lambda: look_up(sources.servers, lookup, sources.alloc_id, sources.task), essence
+        )
 
     def _vault(self) -> VaultSecrets:
         """Looked up for each read, because the task has a new session after it was dead."""
@@ -163,11 +172,9 @@ class TemplateData:
 
     def _read(self, query: str) -> tuple[str, str, Mapping[str, str] | None]:
         """Namespace, path and items of a variable."""
-        sources, (path, namespace) = self._sources, self._place(query)
-        found = self.read(
-            f"variable {namespace} {path}",
-            lambda: sources.servers.variable(namespace, path, sources.alloc_id, sources.task),
-            lambda items: items if items is None else dict(items),
+        path, namespace = self._place(query)
+        found = self._look_up(
+            Lookup("variable", namespace, path), lambda items: items if items is None else dict(items)
         )
         if found:
             self.hide(found.values())
@@ -175,12 +182,7 @@ class TemplateData:
 
     def _registrations(self, name: str) -> list[ServiceRegistration]:
         """The instances of a service by id; of all services for ""."""
-        sources = self._sources
-        return self.read(
-            f"services {name}",
-            lambda: sorted(sources.servers.services(sources.namespace, name), key=lambda one: one.id),
-            lambda found: [replace(one, create_index=0, modify_index=0) for one in found],
-        )
+        return _by_id(self._look_up(Lookup("services", self._namespace, name), _without_indexes))
 
     def _place(self, query: str) -> tuple[str, str]:
         """Path and namespace of `path@namespace`."""
@@ -203,11 +205,8 @@ class TemplateData:
         return values.variable(namespace, path, found, self._metadata)
 
     def _metadata(self, namespace: str, path: str) -> StoredVariable | None:
-        sources = self._sources
-        return self.read(
-            f"metadata {namespace} {path}",
-            lambda: sources.servers.variable_metadata(namespace, path, sources.alloc_id, sources.task),
-        )
+        found: StoredVariable | None = self._look_up(Lookup("metadata", namespace, path))
+        return found
 
     def _list(self, *prefix: str) -> Slice:
         if len(prefix) > 1:
@@ -288,6 +287,14 @@ def hash_of(text: str) -> str:
     """A stable pseudo-random sort key."""
     digest: str = FUNCTIONS["sha256Hex"](text)
     return digest
+
+
+def _by_id(instances: Iterable[ServiceRegistration]) -> list[ServiceRegistration]:
+    return sorted(instances, key=lambda one: one.id)
+
+
+def _without_indexes(instances: Iterable[ServiceRegistration]) -> list[ServiceRegistration]:
+    return [replace(one, create_index=0, modify_index=0) for one in _by_id(instances)]
 
 
 def _rejecting(reason: str) -> Function:

@@ -26,10 +26,26 @@ class Round:
 
     def __init__(self) -> None:
         self._results: dict[str, tuple[Any, Exception | None]] = {}
+        self._is_closed = False
+
+    def __contains__(self, key: str) -> bool:
+        return key in self._results
+
+    def add(self, key: str, result: object) -> None:
+        """Take a result that was read ahead."""
+        self._results.setdefault(key, (result, None))
+
+    def closed_copy(self) -> Round:
+        """A round with these results that fetches only from the environment, because a read of Vault can be a write."""
+        copy = Round()
+        copy._results, copy._is_closed = self._results.copy(), True
+        return copy
 
     def read(self, key: str, fetch: Callable[[], T]) -> T:
         """The result of `fetch`, or its error."""
         if key not in self._results:
+            if self._is_closed and not key.startswith(ENV):
+                raise TemplateError(f"{key} has not been read yet")
             try:
                 self._results[key] = fetch(), None
             except (OrchError, TemplateError) as failure:

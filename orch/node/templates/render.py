@@ -15,6 +15,7 @@ from orch.node.fs.confined import EscapesDirectory
 from orch.node.templates.data import Sources, TemplateData
 from orch.node.templates.dependencies import Dependencies, Round
 from orch.node.templates.env_file import EnvFile, EnvFileError, parse_env_file
+from orch.node.templates.lookups import Announce, ReadAhead
 from orch.node.templates.task_files import TaskFiles
 
 NO_VARIABLES: Final = EnvFile({}, ())
@@ -103,9 +104,14 @@ class TemplateFile:
             return  # the next poll reports the error
 
     def _execute(self, current: Round) -> bytes | None:
-        template, source = self.template, self._text()
+        template, source, sources = self.template, self._text(), self._sources
+
+        def preview(known: Round, announce: Announce) -> None:
+            execute(tree, TemplateData(sources, Dependencies(known), announce).functions())
+
+        ahead = ReadAhead(current, preview, sources.servers, sources.alloc_id, sources.task)
         self.dependencies = Dependencies(current)
-        data = TemplateData(self._sources, self.dependencies)
+        data = TemplateData(sources, self.dependencies, ahead.announce)
         functions = data.functions()
         try:
             tree = parse(source, functions, left=template.left_delim, right=template.right_delim)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
+from functools import cache
 from typing import Any, Final
 
 from orch.model.lang.gotemplate.values import ANY, Slice, whole
@@ -37,10 +38,15 @@ Functions = Mapping[str, Function]
 
 def go(signature: str, run: Callable[..., Any]) -> Function:
     """`go("string, ...any -> bool", run)`; `any` is Go's `interface {}`."""
+    return Function(*_types(signature), run)
+
+
+@cache
+def _types(signature: str) -> tuple[tuple[str, ...], str, str]:
     taken, _, result = signature.replace("any", ANY).partition("->")
     names = [name.strip() for name in taken.split(",") if name.strip()]
     rest = names.pop().removeprefix("...") if names and names[-1].startswith("...") else ""
-    return Function(tuple(names), rest, result.strip(), run)
+    return tuple(names), rest, result.strip()
 
 
 def typed(name: str, value: Any) -> Any:
