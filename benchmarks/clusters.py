@@ -10,7 +10,7 @@ import tempfile
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -95,7 +95,7 @@ def orch_dev(*flags: str, port: int = 0) -> Iterator[Dev]:
 
 
 @contextmanager
-def orch_up(*flags: str, servers: int, fake_nodes: int, batch_seconds: int) -> Iterator[range]:
+def orch_up(*flags: str, servers: int, fake_nodes: int = 0, batch_seconds: int = 0) -> Iterator[range]:
     """Run `ray start` for each server, then `orch up`, and add fake nodes. Yields the ports of the servers' APIs."""
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with tempfile.TemporaryDirectory(prefix="r", dir="/tmp") as directory:
@@ -109,7 +109,8 @@ def orch_up(*flags: str, servers: int, fake_nodes: int, batch_seconds: int) -> I
             result = ray.orch("up", *own, *flags, timeout=TIMEOUT)
             assert not result.returncode, result.stderr
             fleet = [sys.executable, "-um", "benchmarks.fleet", f"--nodes={fake_nodes}", f"--address={ray.address}"]
-            with started([*fleet, f"--batch-seconds={batch_seconds}"], "Ctrl-C", ray.environment):
+            fleet.append(f"--batch-seconds={batch_seconds}")
+            with started(fleet, "Ctrl-C", ray.environment) if fake_nodes else nullcontext():
                 yield range(port, port + servers)
         finally:
             ray.kill()

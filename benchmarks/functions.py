@@ -81,9 +81,8 @@ def ray_cluster(**options: Any) -> Iterator[Any]:
     with tempfile.TemporaryDirectory(prefix="ray-jobs-") as directory:
         os.environ.update(private_home(Path(directory)))
         try:
-            ray.init(
-                address="local", object_store_memory=100 << 20, log_to_driver=False, _temp_dir=directory, **options
-            )
+            options.setdefault("object_store_memory", 100 << 20)
+            ray.init(address="local", log_to_driver=False, _temp_dir=directory, **options)
             yield ray
         finally:
             ray.shutdown()

@@ -20,6 +20,7 @@ import msgpack
 from orch.core.lifecycle.fake_nodes import fake_node
 from orch.model.nodes.node import Node
 from orch.model.values import SECOND
+from tests.support.ports import refusing_address
 
 HOST: Final = "127.0.0.1"
 CONNECTIONS: Final = 50
@@ -27,6 +28,7 @@ RPC_PROTOCOL: Final = b"\x01"
 """The first byte of a connection selects plain RPC, without multiplexing or TLS."""
 LOCAL_FINGERPRINTS: Final = ("arch", "cgroup", "cpu", "host", "memory", "network", "nomad", "signal", "storage")
 REMOTE_FINGERPRINTS: Final = ("env_aws", "env_gce", "env_azure", "env_digitalocean", "env_hetzner", "consul", "vault")
+NO_CONSUL: Final = dict.fromkeys(("auto_advertise", "server_auto_join", "client_auto_join"), False)
 
 
 class Ports(NamedTuple):
@@ -37,8 +39,8 @@ class Ports(NamedTuple):
     serf: int
 
 
-def server_command(binary: str, directory: Path, ports: Ports, group: list[Ports]) -> list[str]:
-    """Write the configuration of a server on loopback, and return the command that starts the server."""
+def server_command(binary: str, directory: Path, ports: Ports, group: list[Ports], **blocks: object) -> list[str]:
+    """Write the configuration of a server on loopback, with further `blocks`, and return the command that starts it."""
     config = {
         "name": f"server-{ports.http}",
         "data_dir": str(directory / str(ports.http)),
@@ -54,6 +56,8 @@ def server_command(binary: str, directory: Path, ports: Ports, group: list[Ports
             "client_introduction": {"enforcement": "none"},
             "server_join": {"retry_join": [f"{HOST}:{group[0].serf}"], "retry_interval": "1s"},
         },
+        "consul": {"address": refusing_address(), **NO_CONSUL},
+        **blocks,
     }
     path = directory / f"{ports.http}.json"
     path.write_text(json.dumps(config))
@@ -65,7 +69,6 @@ def dev_command(binary: str, directory: Path, ports: Ports, closed_port: int) ->
 
     The agent has only the driver raw_exec, and looks for neither a cloud nor Consul or Vault.
     """
-    no_consul = dict.fromkeys(("auto_advertise", "server_auto_join", "client_auto_join"), False)
     options = {"fingerprint.allowlist": ",".join(LOCAL_FINGERPRINTS), "driver.allowlist": "raw_exec"}
     config = {
         "bind_addr": HOST,
@@ -73,7 +76,7 @@ def dev_command(binary: str, directory: Path, ports: Ports, closed_port: int) ->
         "ports": ports._asdict(),
         "disable_update_check": True,
         "log_level": "error",
-        "consul": {"address": f"{HOST}:{closed_port}", **no_consul},
+        "consul": {"address": f"{HOST}:{closed_port}", **NO_CONSUL},
         "client": {"options": {**options, "fingerprint.denylist": ",".join(REMOTE_FINGERPRINTS)}},
     }
     path = directory / "dev.json"

@@ -19,7 +19,7 @@ import sys
 import tempfile
 import time
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -44,11 +44,18 @@ async def up(request):
 async def down(request):
     return web.FileResponse(sys.argv[1])
 
+async def echo(request):
+    socket = web.WebSocketResponse()
+    await socket.prepare(request)
+    async for message in socket:
+        await socket.send_bytes(message.data)
+    return socket
+
 async def small(request):
     return web.Response(text="x")
 
 app = web.Application()
-app.add_routes([web.put("/up", up), web.get("/down", down), web.get("/", small)])
+app.add_routes([web.put("/up", up), web.get("/down", down), web.get("/echo", echo), web.get("/", small)])
 web.run_app(app, host="127.0.0.1", port=int(sys.argv[2]), print=None)
 """
 
@@ -82,7 +89,8 @@ def cpu_seconds(system: System, helpers: list[psutil.Process]) -> float:
 
 
 def environment_of(system: System) -> dict[str, str]:
-    return {**os.environ, "ORCH_ADDR": system.client.origin, "NOMAD_ADDR": system.client.origin}
+    address, token = system.client.origin, {"NOMAD_TOKEN": system.client.token} if system.client.token else {}
+    return {**os.environ, "ORCH_ADDR": address, "NOMAD_ADDR": address, **token}
 
 
 def start_task(system: System, directory: Path, lines: int, port: int) -> str:
@@ -98,9 +106,9 @@ def start_task(system: System, directory: Path, lines: int, port: int) -> str:
     return str(system.client.get("/v1/job/app/allocations").data[0]["ID"])
 
 
-def await_port(port: int) -> None:
+def await_port(port: int, interval: float = 0.3) -> None:
     probe = ["curl", "-sfo", os.devnull, f"http://127.0.0.1:{port}/"]
-    poll(lambda: not subprocess.run(probe, check=False).returncode, f"port {port}", interval=0.3)
+    poll(lambda: not subprocess.run(probe, check=False).returncode, f"port {port}", interval=interval)
 
 
 def task_rows(system: System, alloc: str, data: Path, lines: int) -> Iterator[tuple[str, Row]]:
@@ -150,6 +158,36 @@ def nomad_dev(program: str, directory: Path) -> Iterator[System]:
         yield System("nomad", program, Client(f"http://127.0.0.1:{ports.http}"), process)
 
 
+class Rig(NamedTuple):
+    """The rows, each with its name for `--only`; the ports of orch's task; and the process that forwards one."""
+
+    rows: list[tuple[str, Row]]
+    ports: dict[str, int]
+    forwarder: psutil.Process
+
+
+def set_up(stack: ExitStack, directory: Path, systems: Sequence[System], mb: int, lines: int) -> Rig:
+    """Start the task on each system, of which orch is the first."""
+    (data := directory / "data").write_bytes(os.urandom(mb * MB))
+    (directory / "server.py").write_text(SERVER)
+    orch, *peers = systems
+    ports = {"forward": free_port(), "direct": free_port()}
+    alloc = start_task(orch, directory, lines, ports["direct"])
+    command = [ORCH, "alloc", "port-forward", alloc, f"{ports['forward']}:http"]
+    forwarder = stack.enter_context(started(command, "Forwarding", environment_of(orch)))
+    await_port(ports["forward"])
+    rows = [*orch_rows(orch, data, lines, ports), *task_rows(orch, alloc, data, lines)]
+    for peer in peers:
+        rows += task_rows(peer, start_task(peer, directory, lines, free_port()), data, lines)
+    return Rig(rows, ports, forwarder)
+
+
+def renew_files(directory: Path, mb: int) -> None:
+    """New bytes for the rows that store them, because the store sends no chunk twice."""
+    for name in ("new", "new.piped"):
+        (directory / name).write_bytes(os.urandom(mb * MB))
+
+
 def main() -> None:
     """Print each row."""
     parser = argument_parser(__doc__, mb=200, lines=500_000, runs=3)
@@ -159,23 +197,14 @@ def main() -> None:
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="orch-benchmark-")))
         (project := directory / "project").mkdir()
-        (data := directory / "data").write_bytes(os.urandom(options.mb * MB))
-        (directory / "server.py").write_text(SERVER)
         dev = stack.enter_context(orch_dev())
-        orch = System("orch", ORCH, dev.client, dev.process)
-        ports = {"forward": free_port(), "direct": free_port()}
-        alloc = start_task(orch, directory, options.lines, ports["direct"])
-        command = [ORCH, "alloc", "port-forward", alloc, f"{ports['forward']}:http"]
-        forwarder = stack.enter_context(started(command, "Forwarding", environment_of(orch)))
-        await_port(ports["forward"])
-        rows = [*orch_rows(orch, data, options.lines, ports), *task_rows(orch, alloc, data, options.lines)]
+        systems = [System("orch", ORCH, dev.client, dev.process)]
         if options.nomad:
-            nomad = stack.enter_context(nomad_dev(options.nomad, directory))
-            rows += task_rows(nomad, start_task(nomad, directory, options.lines, free_port()), data, options.lines)
+            systems.append(stack.enter_context(nomad_dev(options.nomad, directory)))
+        rows, _, forwarder = set_up(stack, directory, systems, options.mb, options.lines)
         times = defaultdict(list)
         for _ in range(options.runs):
-            for name in ("new", "new.piped"):  # the store sends no chunk twice
-                (directory / name).write_bytes(os.urandom(options.mb * MB))
+            renew_files(directory, options.mb)
             for row in (row for group, row in rows if group in options.only):
                 times[row.name, row.system.name].append(time_row(row, project, [forwarder]))
         for (name, system), samples in sorted(times.items()):

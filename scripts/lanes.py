@@ -73,6 +73,7 @@ LANES: Final = {
     "disks": Lane(("survival/test_full_disks.py", "survival/test_wrong_disks.py")),
     "shutdown": Lane(("survival/test_shutdown_drain.py", "survival/test_systemd.py", "survival/test_leaving.py")),
     "campaign": Lane(("campaign/",)),
+    "sweep": Lane(("benchmarks/test_sweep.py",), ("nomad", "stores")),
     "benchmarks": Lane(("benchmarks/",), ("frameworks", "stores")),
     "guarantees": Lane(("guarantees/", "sim/test_guarantees.py")),
     "sequences": Lane(("guarantees/test_search.py::test_every_sequence",)),
