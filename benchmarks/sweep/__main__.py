@@ -53,7 +53,9 @@ SECTIONS: Final = {
 }
 
 
-def results_of(name: str, wanted: re.Pattern[str], scale: float, turns: int, processor: Processor) -> Iterator[Result]:
+def results_of(
+    name: str, wanted: re.Pattern[str], scale: float, turns: int, cpu_seconds: Callable[[], float]
+) -> Iterator[Result]:
     """The rows of one section. If its set-up fails, one result stands for the rows that remain."""
     if reason := obstacle(SECTIONS[name].needs):
         yield Result(name, "all rows", remark=reason)
@@ -65,7 +67,7 @@ def results_of(name: str, wanted: re.Pattern[str], scale: float, turns: int, pro
             stack.enter_context(chdir(bench.directory()))  # a function's upload is the working directory's project
             for row in stack.enter_context(closing(SECTIONS[name].rows(bench))):
                 if wanted.search(f"{row.name}, {row.size}"):
-                    yield measure(name, row, turns, processor.seconds)
+                    yield measure(name, row, turns, cpu_seconds)
     except Exception as error:
         yield failure(Result(name, "the remaining rows"), error)
 
@@ -100,7 +102,7 @@ def main() -> None:
     with closing(Processor()) as processor:
         for name in options.only:
             began = time.monotonic()
-            for result in results_of(name, options.rows, options.scale, options.runs, processor):
+            for result in results_of(name, options.rows, options.scale, options.runs, processor.seconds):
                 results.append(result)
                 note(line(result))
             note(f"{name} took {time.monotonic() - began:.0f} s")

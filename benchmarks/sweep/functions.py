@@ -81,7 +81,7 @@ def calls(bench: Bench) -> Iterator[Row]:
         ours = _on_orch(lookup, keep_warm=KEEP_WARM)
         yield _calls("a kept call with a global array", f"{mb} MB", ours, _on_ray(ray, lookup), 10)
     for files in bench.sizes(10, 20_000):
-        write_project(project := bench.directory(), files)
+        write_project(project := bench.directory(), files, size=2000, per_directory=100)
         ours = _on_orch(_echo(), keep_warm=KEEP_WARM, working_dir=str(project))
         yield _calls("a kept call with a working_dir", f"{files:,} files", ours, on_ray, 10)
 

@@ -5,17 +5,17 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Iterator
-from itertools import count as numbers
 from typing import Final
 
-from benchmarks.edit_loop import time_edit, write_project
-from benchmarks.streams import MB, System, environment_of
+from benchmarks.edit_loop import write_project
+from benchmarks.streams import MB, System
 from benchmarks.sweep.bench import Bench, allocs, beside, shell_job
 from benchmarks.sweep.data import write_files
-from benchmarks.sweep.rows import DURABLE, REMOTE, Elapsed, Row
+from benchmarks.sweep.rows import DURABLE, REMOTE, Row
 
 ENTERS: Final = "orch authorizes the command, and relays it into the run's task; the peer works locally"
 ITEM: Final = "mkdir -p out; echo $ORCH_ARRAY_INDEX | tee out/$ORCH_ARRAY_INDEX"
+EDIT: Final = "echo '# more' >>train.py"
 YEARLY: Final = "0 0 1 1 *"
 
 
@@ -24,13 +24,13 @@ def projects(bench: Bench) -> Iterator[Row]:
     system = bench.orch()
     for files in bench.sizes(10, 20_000):
         project, size = bench.directory(), f"{files:,} files"
-        write_project(project, files)
+        write_project(project, files, size=2000, per_directory=100)
         run = bench.command(system, "orch run true", project)
         sync = bench.command(None, f"rclone sync --exclude '.git/**' . {bench.directory()}", project)
         row = Row("run true, first", size, run, "rclone sync", sync, needs=("rclone",), extra_work=REMOTE)
         yield row._replace(is_single=True)
         yield row._replace(name="run true, again", warms_up=True)
-        edit = bench.command(None, "echo '# more' >>train.py", project)
+        edit = bench.command(None, EDIT, project)
         yield row._replace(name="run true, after an edit", before=edit, warms_up=True)
         ours = bench.command(system, "orch run -array 1-100 -max-parallel 2 true", project)
         yield Row("an array of 100", size, ours, "xargs", bench.command(None, _xargs(100, "true")), extra_work=REMOTE)
@@ -94,7 +94,7 @@ def entering(bench: Bench) -> Iterator[Row]:
     """Shells, exec, SSH, rsync and the loop of edits."""
     system, project, files = bench.orch(), bench.directory(), bench.size(10, 2000)
     write_project(project, files)
-    run = bench.sh(system, "orch run -detach -name box sleep 3600", project)
+    bench.sh(system, "orch run -detach -name box sleep 3600", project)
     bench.sh(system, "orch exec box true")
     on_terminal = "echo 'echo $((6 * 7)); exit' | script -qec 'orch shell {}' /dev/null | grep 42"
     exec_true = bench.command(system, "orch exec box true")
@@ -105,13 +105,10 @@ def entering(bench: Bench) -> Iterator[Row]:
     ):
         yield Row(name, "", bench.command(system, on_terminal.format(words)), peer, theirs, needs=("script",))
     yield Row("orch ssh true", "", bench.command(system, "orch ssh box true"), "orch exec", exec_true, needs=("ssh",))
-    values = numbers(1)
-
-    def edit() -> Elapsed:
-        return Elapsed(time_edit(project, environment_of(system), run, next(values))[0])
-
+    edit, ours = bench.command(None, EDIT, project), bench.command(system, "orch run -in box train.py", project, 0)
     local = bench.command(None, "python train.py", project)
-    yield Row("run -in, after an edit", f"{files:,} files", edit, "python", local, warms_up=True, extra_work=ENTERS)
+    row = Row("run -in, after an edit", f"{files:,} files", ours, "python", local, extra_work=ENTERS)
+    yield row._replace(before=edit, warms_up=True)
     yield from _rsync_rows(bench, system)
 
 

@@ -1,11 +1,13 @@
 """The sweep's turns and table, and each of its sections at the smallest size."""
 
+import re
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
+from benchmarks.sweep.__main__ import results_of
 from benchmarks.sweep.rows import Elapsed, Row, measure, table
 
 
@@ -42,6 +44,12 @@ def test_the_sides_take_turns_and_the_warm_up_does_not_count():
     result = measure("s", Row("r", "", ours, "cp", theirs, warms_up=True), 3, lambda: 0)
     assert order == ["orch", "peer", "peer", "orch"] * 2
     assert result.ratio == 2
+
+
+def test_a_section_without_its_peer_starts_nothing_and_says_why(tmp_path, monkeypatch):
+    monkeypatch.setenv("PATH", str(tmp_path))
+    (result,) = results_of("templates", re.compile(""), 0, 1, lambda: 0)
+    assert (result.times, result.has_failed, result.remark) == (None, False, "not run: the PATH has no nomad")
 
 
 @pytest.mark.extended
