@@ -119,8 +119,7 @@ def listed(paths: Sequence[bytes]) -> str:
 def ancestors(paths: Iterable[bytes]) -> set[bytes]:
     """All directories above these paths."""
     directories: set[bytes] = set()
-    for path in paths:
-        parent = parent_of(path)
+    for parent in {path.rpartition(b"/")[0] for path in paths}:
         while parent and parent not in directories:
             directories.add(parent)
             parent = parent_of(parent)

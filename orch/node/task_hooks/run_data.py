@@ -87,6 +87,7 @@ class RunDataHook(TaskHook):
         self._storer: storer.Storer | None = None
         self._has_restored = False
         """Whether this agent has filled the task directory."""
+        self._has_recyclable_files = False
         self._has_dropped_files = False
         """Whether the store's newest files are not the task's, so that even an exit without files must be stored."""
         self._is_watching = False
@@ -194,6 +195,7 @@ class RunDataHook(TaskHook):
             event = events.setup_failure(f"cannot restore the run's files: {error}")
             raise SetupFailed(event, recoverable=not isinstance(error, DataLost | BadRequest)) from None
         self._has_dropped_files |= restore.has_dropped_files
+        self._has_recyclable_files |= restore.has_recyclable_files
         self._notices.resolve("The task has its run data")
 
     def _note_start(self) -> None:
@@ -325,7 +327,7 @@ class RunDataHook(TaskHook):
         if has_upload(self.context.alloc.job):
             with suppress(OSError):
                 upload_tree.release(self.context)
-        if self._has_restored:
-            self._has_restored = False
+        if self._has_restored and self._has_recyclable_files:
+            self._has_recyclable_files = False
             with suppress(OSError):
                 recycle_upload(self.context)

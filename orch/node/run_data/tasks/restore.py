@@ -89,6 +89,7 @@ class Restore:
         self._cleared: earlier_attempt.Cleared | None = None
         self.has_dropped_files = False
         """Whether the task starts without the files of its newest generation."""
+        self.has_recyclable_files = False
 
     def run(self) -> None:
         """Before the first start: write the upload, and the best generation on top."""
@@ -288,6 +289,7 @@ class Restore:
             if keeps_written_files(context) and ranks and not is_resume:
                 baseline = replace(baseline, edited=self._write_edits(ranks, generation), has_edits_on_disk=True)
             save_baseline(context, baseline)
+            self.has_recyclable_files = bool(baseline.recyclable)
         else:
             listing = dict(walk(context.directory, self._paths.roots))
             save_baseline(context, replace(self._earlier, listing=listing, restored=restored))
