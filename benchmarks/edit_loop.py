@@ -7,15 +7,17 @@
     rerun   `orch run true` in turns in projects of 10 and of --large modules of 2 kB, 100 in a directory. Each edit
             changes another module
 
-A project is a git checkout. The time is that of the whole command, with its output in a pipe. `cpu` is the share of
-the command's own processes, and `cluster_cpu` that of `orch dev` and its descendants. The first command also reads all
-local files, and is reported apart. Run as root, so that the task is isolated.
+A project is a git checkout, whose modules are filled with a random comment. The time is that of the whole command, with
+its output in a pipe. `cpu` is the share of the command's own processes, and `cluster_cpu` that of `orch dev` and its
+descendants. The first command also reads all local files, and is reported apart. Run as root, so that the task is
+isolated.
 """
 
 from __future__ import annotations
 
 import argparse
 import os
+import secrets
 import statistics
 import subprocess
 import tempfile
@@ -38,7 +40,7 @@ def write_project(directory: Path, files: int, size: int = 4096, per_directory: 
     for number in range(files - 2):
         path = directory / f"package{number // per_directory}/module{number}.py"
         path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_text(f"VALUE = {number}\n".ljust(size, "#"))
+        path.write_text(f"VALUE = {number}\n#{secrets.token_urlsafe(size)}"[:size])
     (directory / "train.py").write_text("from package0.module0 import VALUE\nprint(VALUE)\n")
     (directory / ".gitignore").write_text("*.log\n")
     settings = "-c gc.auto=0 -c maintenance.auto=false -c user.name=orch -c user.email=orch@example.invalid"
