@@ -16,7 +16,14 @@ TABLE = bytearray(100_000)
 class Model:
     def __call__(self): return 1
 def helper(scale=1): return TABLE[0] * scale
-def work(value): return helper() + Model()() + LATER + xml.sub
+def enclose():
+    seen = []
+    def forget():
+        nonlocal seen
+        seen = []
+    return lambda: seen, forget
+history, forget = enclose()
+def work(value): return helper() + Model()() + LATER + xml.sub + history()
 """
 
 
@@ -49,6 +56,8 @@ def script(monkeypatch, tmp_path):
     another_argument=("argument = [2.5]", False, False),
     a_write_into_a_global=("TABLE[-1] = 1", True, True),
     an_equal_global=("TABLE = bytearray(100_000)", True, False),
+    an_equal_variable_of_a_closure=("forget()", True, False),
+    a_write_into_a_closure=("history().append(1)", True, True),
     a_helper=("def helper(): return 2", True, True),
     a_default=("helper.__defaults__ = (2,)", True, True),
     a_special_method=("Model.__call__ = lambda self: 2", True, True),

@@ -54,5 +54,5 @@ def submit(function: Callable[..., Any], settings: FunctionSettings, owner: Owne
 
 
 def _can_be_watched(code: Bundle) -> bool:
-    """A watch sees an assignment only to a variable with a place. It would keep a decorated function's worker."""
-    return all(binding.place and not is_decorated(binding.value) for binding in code.bindings)
+    """A watch would keep a decorated function, and so that function's worker."""
+    return not any(is_decorated(binding.value) for binding in code.bindings)

@@ -17,6 +17,7 @@ from typing import Any, Final, NamedTuple, final
 
 from orch.task.calls import kept_state
 from orch.task.calls.picklers import is_decorated
+from orch.task.calls.values import look_up
 
 MAX_MEMBERS: Final = 64
 """So many items and attributes of each global are watched too, as for `STATE["history"] = []`."""
@@ -43,6 +44,13 @@ class Binding(NamedTuple):
     """Where a running worker can be given the value; None for a variable of a closure, for example."""
     place: tuple[str, Sequence[str]] | None = None
     """The module and the attributes that lead to the caller's present value; None for a variable of a closure."""
+    read: Callable[[], object] | None = None
+    """Gives the present value of a variable without a place."""
+
+    def present_value(self) -> object:
+        if self.place is not None:
+            return look_up(*self.place)
+        return self.value if self.read is None else self.read()
 
 
 class NeedsWorker(Exception):

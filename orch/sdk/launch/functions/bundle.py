@@ -221,10 +221,18 @@ class _Pickler(picklers.Pickler):
     def _note_bindings(self, function: types.FunctionType, used: dict[str, object], *, is_main: bool) -> None:
         for name, value in used.items():
             binding = Binding(name, value, ("__main__", name), ("__main__", [name]))
-            self._uses.bindings.append(binding if is_main else Binding(name, value))
+            if not is_main:
+                binding = Binding(name, value, read=functools.partial(function.__globals__.get, name))
+            self._uses.bindings.append(binding)
         for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
             with suppress(ValueError):  # the variable has no value yet
-                self._uses.bindings.append(Binding(name, cell.cell_contents))
+                self._uses.bindings.append(Binding(name, cell.cell_contents, read=functools.partial(_contents, cell)))
+
+
+def _contents(cell: types.CellType) -> object:
+    with suppress(ValueError):  # the variable has been deleted
+        return cell.cell_contents
+    return cell
 
 
 def _needs_module(module: str, used: dict[str, object]) -> bool:

@@ -15,10 +15,9 @@ from typing import Any, final
 
 from blake3 import blake3
 
-from orch.sdk.launch.functions.bindings import watched_objects
+from orch.sdk.launch.functions.bindings import Binding, watched_objects
 from orch.sdk.launch.functions.bundle import Bundle
 from orch.task.calls.picklers import CACHED, is_decorated
-from orch.task.calls.values import look_up
 
 _ATOMS = frozenset({str, bytes, int, float, bool, complex, type(None), types.ModuleType, types.BuiltinFunctionType})
 
@@ -70,9 +69,8 @@ class CodeWatch:
     """Of a bundle that was just built with these `definitions` of `__main__`, for these `callables`."""
 
     def __init__(self, bundle: Bundle, definitions: Iterable[str], *callables: object) -> None:
-        self._places = [binding.place for binding in bundle.bindings if binding.place]
-        self._places += [("__main__", [name]) for name in definitions]
-        self._fixed = [*callables, *(binding.value for binding in bundle.bindings if not binding.place)]
+        self._bindings = [*bundle.bindings, *(Binding(name, None, place=("__main__", [name])) for name in definitions)]
+        self._callables = callables
         self._modules = bundle.modules
         self._objects, self._digest = self._observe()
         self._names = _names_now()
@@ -88,9 +86,9 @@ class CodeWatch:
 
     def _observe(self) -> tuple[list[object], bytes | None]:
         """The objects whose identities count, and a digest of their contents; None if they cannot be pickled."""
-        values = [look_up(module, path) for module, path in self._places]
+        values = [binding.present_value() for binding in self._bindings]
         objects = [*values, *(vars(module).get("__spec__") for module in self._modules)]  # a reload replaces a spec
-        mutable = [value for value in (*values, *self._fixed) if type(value) not in _ATOMS]
+        mutable = [value for value in (*values, *self._callables) if type(value) not in _ATOMS]
         if not mutable:
             return objects, b""
         for value in mutable:
