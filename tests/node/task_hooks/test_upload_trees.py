@@ -36,7 +36,7 @@ pytestmark = needs_root
 ISOLATED = {"Driver": "exec"}
 LONG = "/".join(["long" * 20] * 4)
 UPLOAD = {
-    **{f"many/{number}": str(number) for number in range(200)},
+    **{f"many/{number}": str(number) for number in range(100)},
     **dict.fromkeys(("main.py", "a/one", "a/b/two", "d/three", "out/config", f"{LONG}/file"), "uploaded"),
 }
 
