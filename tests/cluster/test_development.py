@@ -13,12 +13,11 @@ import pytest
 
 from orch import cluster
 from orch.cluster.dev_ray.forked_workers import FORK_SERVER, ForkServer
-from orch.common.rpc.ray_releases import is_untested
+from orch.common.rpc.ray_releases import can_fork_workers, is_untested
 from orch.config.settings.records import ClusterSettings
 from orch.model.errors import OrchError
 from orch.sdk.client.sync_client import Client
 from tests.support.ports import free_port
-from tests.support.ray_release import needs_tested_ray
 from tests.support.wait import wait_until
 
 DRIVER = """
@@ -78,7 +77,7 @@ def archive(directory: Path, name: str, files: dict[str, str]) -> str:
 
 @pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
-@needs_tested_ray
+@pytest.mark.skipif(not can_fork_workers(), reason="this Ray gets no forked workers")
 def test_workers_with_a_runtime_environment_are_no_forks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def describe() -> dict[str, object]:
         seen = {"parent": os.getppid(), "has_orch": "orch.actors.preload" in sys.modules}

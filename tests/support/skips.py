@@ -34,7 +34,8 @@ EXPECTED = (
     "needs a recent podman",
     "there is no other Python beside this interpreter",
     "this host lacks the Python that has pickled the fixture's functions",
-    # the lane `newest`, in which orch turns its private optimizations off
+    # the lanes `oldest` and `newest`, in which orch turns private optimizations off
+    "this Ray gets no forked workers",
     "this Ray is newer than the tested releases",
     # fixtures that an older Python wrote; tests/compat/0.6.0-py314 runs these tests
     "only the Python that orch runs in has the node's orch",

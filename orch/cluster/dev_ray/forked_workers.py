@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 
 from orch.common.platform import LINUX
 from orch.common.rpc.ray_internals import WORKER_MODULE
-from orch.common.rpc.ray_releases import is_untested
+from orch.common.rpc.ray_releases import can_fork_workers
 
 FORK_SERVER: Final = Path(__file__).with_name("fork_server.py")
 WORKER_STUB: Final = Path(__file__).with_name("worker_stub.py")
@@ -41,8 +41,8 @@ class ForkServer(NamedTuple):
 
 @contextmanager
 def fork_server(directory: Path, modules: Sequence[str] = ACTOR_MODULES) -> Iterator[ForkServer | None]:
-    """A server with this process's environment; None outside Linux, with an untested Ray, or if it cannot start."""
-    if not LINUX or is_untested():
+    """A server with this process's environment; None outside Linux, with an unfit Ray, or if it cannot start."""
+    if not (LINUX and can_fork_workers()):
         yield None
         return
     with ExitStack() as stack:

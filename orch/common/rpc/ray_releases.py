@@ -13,6 +13,7 @@ OLDEST_RAY: Final = "2.57"
 """The first release whose `ray start --block` drains its node on SIGTERM. An evicted run gets its notice from that."""
 NEWEST_TESTED_RAY: Final = "2.61"
 """Includes its patch releases."""
+OLDEST_FORKING_RAY: Final = "2.61"
 
 
 @cache
@@ -31,6 +32,14 @@ def is_too_old() -> bool:
 def is_untested() -> bool:
     """Whether the installed Ray is newer than the releases that orch was tested with."""
     return _release(installed_ray()) > _release(NEWEST_TESTED_RAY)
+
+
+def can_fork_workers() -> bool:
+    """Whether a worker of the installed Ray is known to run in a fork of a process that has imported Ray.
+
+    Ray 2.57 aborts there, because the fork keeps the settings of that import, which lack the ID of the worker's job.
+    """
+    return _release(installed_ray()) >= _release(OLDEST_FORKING_RAY) and not is_untested()
 
 
 def untested_notice() -> str:

@@ -40,7 +40,7 @@ def test_the_requirement_the_lock_and_the_manual_name_these_releases():
     assert f"a Ray after {NEWEST_TESTED_RAY}," in text("docs/reference/deployment.md")
 
 
-def test_an_untested_ray_starts_its_own_daemons_and_workers(monkeypatch, tmp_path):
+def test_an_untested_ray_starts_its_own_daemons(monkeypatch):
     class Node:
         def start_monitor(self):
             return "started"
@@ -50,5 +50,10 @@ def test_an_untested_ray_starts_its_own_daemons_and_workers(monkeypatch, tmp_pat
         pretend_ray(monkeypatch, version)
         with ray_daemons.fewer_daemons(ray_daemons.LogForwarder(), ExitStack()):
             assert Node().start_monitor() == expected
+
+
+@pytest.mark.parametrize("version", [OLDEST_RAY, "3.0.0"])
+def test_neither_the_oldest_nor_an_untested_ray_gets_forked_workers(monkeypatch, tmp_path, version):
+    pretend_ray(monkeypatch, version)
     with fork_server(tmp_path) as forks:
         assert forks is None
