@@ -13,8 +13,17 @@ from tests.support.cases import cases
 SCRIPT = """
 import xml
 TABLE = bytearray(100_000)
-class Model:
-    def __call__(self): return 1
+import collections, dataclasses, enum
+class Base:
+    SCALE = __version__ = 1
+    Point, Kind = collections.namedtuple("Point", "x"), enum.Enum("Kind", "A")
+    @property
+    def size(self): return 1
+@dataclasses.dataclass
+class Model(Base):
+    layers: list = dataclasses.field(default_factory=list)
+    def __call__(self): return lookup(1)
+lookup = {}.get
 def helper(scale=1): return TABLE[0] * scale
 def enclose():
     seen = []
@@ -61,12 +70,22 @@ def script(monkeypatch, tmp_path):
     a_helper=("def helper(): return 2", True, True),
     a_default=("helper.__defaults__ = (2,)", True, True),
     a_special_method=("Model.__call__ = lambda self: 2", True, True),
+    an_attribute_of_a_base=("Base.SCALE = 2", True, True),
+    a_special_attribute=("Base.__version__ = 2", True, True),
+    the_code_of_a_method=("Model.__call__.__code__ = (lambda self: 2).__code__", True, True),
+    the_code_of_a_property=("Base.size.fget.__code__ = (lambda self: 2).__code__", True, True),
+    the_object_of_a_builtin_method=("lookup.__self__[1] = 2", True, True),
     a_missing_global=("LATER = 1", True, True),
     a_missing_module=("__import__('sys').modules['xml.sub'] = type(xml)('xml.sub')", True, True),
     an_argument_of_a_new_class=("argument = type('Other', (), {'__module__': '__main__'})", True, False),
 )
 def test_a_call_after(script, cell, is_pickled, is_new):
     assert script(cell) == (is_pickled, is_new)
+
+
+def test_a_method_is_new_although_it_has_the_address_of_a_freed_one(script):
+    script("Model.rate = lambda self: 1")
+    assert script("del Model.rate; Model.rate = lambda self: 2") == (True, True)
 
 
 def test_a_module_that_was_missing_is_found_once_it_is_written(script, tmp_path, monkeypatch):

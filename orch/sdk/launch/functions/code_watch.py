@@ -18,8 +18,10 @@ from blake3 import blake3
 from orch.sdk.launch.functions.bindings import Binding, watched_objects
 from orch.sdk.launch.functions.bundle import Bundle
 from orch.task.calls.picklers import CACHED, is_decorated
+from orch.task.calls.standin import is_named
 
-_ATOMS = frozenset({str, bytes, int, float, bool, complex, type(None), types.ModuleType, types.BuiltinFunctionType})
+_ATOMS = frozenset({str, bytes, int, float, bool, complex, type(None), types.ModuleType})
+_METHODS = frozenset({types.FunctionType, staticmethod, classmethod, property, CACHED})
 
 
 class _Digest:
@@ -35,24 +37,40 @@ class _Digest:
 class _Outliner(pickle.Pickler):
     """Writes code as its identity, with the values that a program can change in that code."""
 
+    def __init__(self, file: _Digest) -> None:
+        super().__init__(file, pickle.HIGHEST_PROTOCOL)
+        self.identified: list[object] = []
+        """A watch holds these objects, because a new object often gets the `id` of one that was freed."""
+
     def reducer_override(self, value: Any) -> Any:
         if value is list:
             return NotImplemented
         if isinstance(value, types.FunctionType):
-            parts = [id(value.__code__), value.__defaults__, value.__kwdefaults__, vars(value)]
+            parts = [self._identity(value.__code__), value.__defaults__, value.__kwdefaults__, vars(value)]
             for cell in value.__closure__ or ():
                 with suppress(ValueError):  # the variable has no value yet
                     parts.append(cell.cell_contents)
-        elif isinstance(value, type) and value.__module__ == "__main__":
-            members = [member for name, member in vars(value).items() if _is_programs_own(name, member)]
-            parts = [id(member) if hasattr(type(member), "__get__") else member for member in members]
         elif isinstance(value, type | types.ModuleType):
-            parts = [id(value)]
-        elif is_decorated(value) or type(value) is CACHED:
+            parts = [self._identity(value)]
+            if isinstance(value, type) and (value.__module__ == "__main__" or not is_named(value)):
+                parts += [type(value), value.__bases__]
+                parts += [(name, self._member(one)) for name, one in vars(value).items() if _is_programs_own(name, one)]
+        elif is_decorated(value) or type(value) in (CACHED, staticmethod, classmethod):
             parts = [value.__wrapped__]
+        elif type(value) is property:
+            parts = [value.fget, value.fset, value.fdel]
         else:
             return NotImplemented
         return list, (), None, iter(parts)  # as items, which may refer to the value itself
+
+    def _identity(self, value: object) -> int:
+        self.identified.append(value)
+        return id(value)
+
+    def _member(self, member: object) -> object:
+        """Most descriptors other than methods cannot be pickled."""
+        is_opaque = hasattr(type(member), "__get__") and type(member) not in _METHODS and not is_decorated(member)
+        return self._identity(member) if is_opaque else member
 
 
 def _names_now() -> tuple[list[str], int]:
@@ -60,8 +78,10 @@ def _names_now() -> tuple[list[str], int]:
 
 
 def _is_programs_own(name: str, member: object) -> bool:
-    """Python itself adds caches to a class, under special names."""
-    return isinstance(member, types.FunctionType) or not name.startswith(("__", "_abc_"))
+    """Python itself adds caches to a class, under special names, and a function that computes its annotations."""
+    if name.startswith("__annotate"):
+        return False
+    return type(member) in _METHODS or type(member) in _ATOMS or not name.startswith(("__", "_abc_"))
 
 
 @final
@@ -95,8 +115,9 @@ class CodeWatch:
             if type(value) is not types.FunctionType:
                 objects += watched_objects(value)
         digest = _Digest()
+        outliner = _Outliner(digest)
         try:
-            _Outliner(digest, pickle.HIGHEST_PROTOCOL).dump(mutable)
+            outliner.dump(mutable)
         except Exception:  # any class may raise anything while it is pickled
             return objects, None
-        return objects, digest.hash.digest()
+        return objects + outliner.identified, digest.hash.digest()
