@@ -14,7 +14,10 @@ SCRIPT = """
 import xml
 TABLE = bytearray(100_000)
 import collections, dataclasses, enum
+class Field:
+    def __get__(self, instance, owner): return self
 class Base:
+    field = Field()
     SCALE = __version__ = 1
     Point, Kind = collections.namedtuple("Point", "x"), enum.Enum("Kind", "A")
     @property
@@ -74,6 +77,7 @@ def script(monkeypatch, tmp_path):
     a_special_attribute=("Base.__version__ = 2", True, True),
     the_code_of_a_method=("Model.__call__.__code__ = (lambda self: 2).__code__", True, True),
     the_code_of_a_property=("Base.size.fget.__code__ = (lambda self: 2).__code__", True, True),
+    the_state_of_a_descriptor=("Base.field.default = 2", True, True),
     the_object_of_a_builtin_method=("lookup.__self__[1] = 2", True, True),
     a_missing_global=("LATER = 1", True, True),
     a_missing_module=("__import__('sys').modules['xml.sub'] = type(xml)('xml.sub')", True, True),

@@ -68,9 +68,9 @@ class _Outliner(pickle.Pickler):
         return id(value)
 
     def _member(self, member: object) -> object:
-        """Most descriptors other than methods cannot be pickled."""
-        is_opaque = hasattr(type(member), "__get__") and type(member) not in _METHODS and not is_decorated(member)
-        return self._identity(member) if is_opaque else member
+        """A built-in descriptor, such as a slot's, has no state and may not be picklable."""
+        is_built_in = hasattr(type(member), "__get__") and not hasattr(member, "__dict__")
+        return self._identity(member) if is_built_in and type(member) not in _METHODS else member
 
 
 def _names_now() -> tuple[list[str], int]:
