@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from functools import partial
+from itertools import takewhile
 from typing import Any, Final
 
 import psutil
@@ -38,6 +39,7 @@ from tests.support.ports import free_port
 POLICIES: Final = 30
 HOSTS: Final = 3
 EVENTS: Final = 50
+EVENT_SECONDS: Final = 60
 LISTS: Final = (
     "node status", "node status -verbose", "node status -allocs", "job status", "job status -json", "job status wide",
     "job allocs -json wide", "eval list", "alloc status -short {alloc}", "operator snapshot save {snapshot}",
@@ -181,22 +183,24 @@ def _publish(readers: int, system: System) -> Elapsed:
     """From the first submission until every reader has the event of the last."""
     job_ids = [f"event-{time.time_ns()}-{number}" for number in range(EVENTS + 1)]
     index = submit(system, shell_job(job_ids[0], count=0))["JobModifyIndex"]
-    connected = threading.Barrier(readers + 1, timeout=60)
+    connected, is_over = threading.Barrier(readers + 1, timeout=EVENT_SECONDS), threading.Event()
 
     def read() -> None:
         parts, seen, last = system.client.read("/v1/event/stream", topic="Job", index=index), b"", job_ids[-1].encode()
         next(parts)
         connected.wait()
-        assert any(last in (seen := seen[-len(last) :] + part) for part in parts), "the stream has ended"
+        wanted = takewhile(lambda _: not is_over.is_set(), parts)  # an idle stream still has heartbeats
+        assert any(last in (seen := seen[-len(last) :] + part) for part in wanted), "the stream has ended"
 
-    with ThreadPoolExecutor(readers) as pool:
+    with ThreadPoolExecutor(readers) as pool, ExitStack() as stack:
+        stack.callback(is_over.set)  # after a failure or an interrupt, the pool must not wait for its readers
         reading = [pool.submit(read) for _ in range(readers)]
         connected.wait()
         began = time.perf_counter()
         for job_id in job_ids[1:]:
             submit(system, shell_job(job_id, count=0))
         for one in reading:
-            one.result()
+            one.result(EVENT_SECONDS)
         return Elapsed(time.perf_counter() - began)
 
 
@@ -246,4 +250,6 @@ def _replicated_writes(bench: Bench, servers: list[System]) -> Iterator[Row]:
         "HTTP job register": lambda system: submit(system, shell_job(f"empty-{time.time_ns()}", count=0)),
     }.items():
         sides = partial(write, action, servers), "Nomad", partial(write, action, peers)
-        yield Row(name, f"{HOSTS} servers", *sides, per=HOSTS * rounds, before=start_nomad, needs=("nomad",))
+        yield Row(
+            name, f"{HOSTS} servers", *sides, per=HOSTS * rounds, before=start_nomad, warms_up=True, needs=("nomad",)
+        )
