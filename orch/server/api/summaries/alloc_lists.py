@@ -45,7 +45,7 @@ def alloc_page(state: Snapshot, query: Query, now: int) -> Steps[ListPage]:
             "node": lambda row: natural(row[1].node_name),
             "modified": lambda row: -row[1].modify_time,
         },
-        show=lambda row: alloc_row(row[1], now),
+        show=lambda row: alloc_row(row[1], now, known_health=row[0]),
         later=rest,
     )
 

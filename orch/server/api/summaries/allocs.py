@@ -6,7 +6,7 @@ from orch.core.job_state.allocs import cause, health
 from orch.model.allocs.alloc import Allocation
 
 
-def alloc_row(alloc: Allocation, now: int) -> dict[str, object]:
+def alloc_row(alloc: Allocation, now: int, known_health: str = "") -> dict[str, object]:
     """An allocation's row in a list."""
     task, message = cause(alloc, now)
     tasks = alloc.allocated_resources.tasks.values() if alloc.allocated_resources else ()
@@ -18,7 +18,7 @@ def alloc_row(alloc: Allocation, now: int) -> dict[str, object]:
         "JobVersion": alloc.job_version,
         "NodeID": alloc.node_id,
         "NodeName": alloc.node_name,
-        "Status": health(alloc, now),
+        "Status": known_health or health(alloc, now),
         "Task": task,
         "Cause": message,
         "MemoryMB": sum(given.memory.memory_mb for given in tasks),

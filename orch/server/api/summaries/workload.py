@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from operator import attrgetter
 from typing import Final
 
@@ -23,8 +23,9 @@ MAX_MEMBERS: Final = 256
 
 def workload(state: Snapshot, query: Query, job: Job) -> dict[str, str | float]:
     """The owner, the resources and a run's label; for a batch job also the start, the end and the time limit, or 0."""
-    start, end = run_span(state, job)
-    deadlines = (deadline_of(state, alloc) for alloc in _batch_allocs(state, job) if not alloc.is_terminal)
+    allocs = _batch_allocs(state, job)
+    start, end = _span_of(allocs, job)
+    deadlines = (deadline_of(state, alloc) for alloc in allocs if not alloc.is_terminal)
     label = label_of(state, query, job)
     return {
         "Name": job.name,
@@ -55,7 +56,10 @@ def _memory_mb(job: Job) -> int:
 
 def run_span(state: Snapshot, job: Job) -> tuple[int, int]:
     """When a batch job's present work was first placed, and when that work ended; 0 for what has not happened."""
-    allocs = _batch_allocs(state, job)
+    return _span_of(_batch_allocs(state, job), job)
+
+
+def _span_of(allocs: Sequence[Allocation], job: Job) -> tuple[int, int]:
     start = min((alloc.create_time for alloc in allocs), default=0)
     return start, max(map(_end_of, allocs), default=0) if job.status == DEAD else 0
 
