@@ -18,6 +18,7 @@ class Field:
     def __get__(self, instance, owner): return self
 class Base:
     field = Field()
+    __options__ = {}
     SCALE = __version__ = 1
     Point, Kind = collections.namedtuple("Point", "x"), enum.Enum("Kind", "A")
     @property
@@ -75,6 +76,7 @@ def script(monkeypatch, tmp_path):
     a_special_method=("Model.__call__ = lambda self: 2", True, True),
     an_attribute_of_a_base=("Base.SCALE = 2", True, True),
     a_special_attribute=("Base.__version__ = 2", True, True),
+    a_write_into_a_special_attribute=("Base.__options__['rate'] = 2", True, True),
     the_code_of_a_method=("Model.__call__.__code__ = (lambda self: 2).__code__", True, True),
     the_code_of_a_property=("Base.size.fget.__code__ = (lambda self: 2).__code__", True, True),
     the_state_of_a_descriptor=("Base.field.default = 2", True, True),

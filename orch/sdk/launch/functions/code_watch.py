@@ -22,6 +22,11 @@ from orch.task.calls.standin import is_named
 
 _ATOMS = frozenset({str, bytes, int, float, bool, complex, type(None), types.ModuleType})
 _METHODS = frozenset({types.FunctionType, staticmethod, classmethod, property, CACHED})
+_DERIVED = (
+    "__annotat", "__slotnames__", "_abc_", "__dataclass_", "__pydantic_", "__attrs_", "__signature__", "__orig_bases__",
+    "__parameters__", "__type_params__",
+)  # fmt: skip
+"""Starts of the attributes that Python and libraries derive from a class's definition, some of them at first use."""
 
 
 class _Digest:
@@ -54,7 +59,8 @@ class _Outliner(pickle.Pickler):
             parts = [self._identity(value)]
             if isinstance(value, type) and (value.__module__ == "__main__" or not is_named(value)):
                 parts += [type(value), value.__bases__]
-                parts += [(name, self._member(one)) for name, one in vars(value).items() if _is_programs_own(name, one)]
+                members = ((name, member) for name, member in vars(value).items() if not name.startswith(_DERIVED))
+                parts += [(name, self._member(member)) for name, member in members]
         elif is_decorated(value) or type(value) in (CACHED, staticmethod, classmethod):
             parts = [value.__wrapped__]
         elif type(value) is property:
@@ -75,13 +81,6 @@ class _Outliner(pickle.Pickler):
 
 def _names_now() -> tuple[list[str], int]:
     return list(getattr(sys.modules.get("__main__"), "__dict__", ())), len(sys.modules)
-
-
-def _is_programs_own(name: str, member: object) -> bool:
-    """Python itself adds caches to a class, under special names, and a function that computes its annotations."""
-    if name.startswith("__annotate"):
-        return False
-    return type(member) in _METHODS or type(member) in _ATOMS or not name.startswith(("__", "_abc_"))
 
 
 @final
