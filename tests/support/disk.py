@@ -33,8 +33,9 @@ def small_disk(directory: Path, mebibytes: int) -> Iterator[Path]:
 
 def unmount_all(directory: Path) -> None:
     """Detach the mounts that killed processes left in a directory."""
-    for point in reversed(mounts.mount_points(directory)):
-        mounts.unmount(point)
+    for _ in range(2):  # an overlay covers the mounts that its directory had before
+        for point in reversed(mounts.mount_points(directory)):
+            mounts.unmount(point)
 
 
 def fill(directory: Path) -> Path:
