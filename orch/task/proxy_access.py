@@ -61,7 +61,7 @@ def through_host() -> Iterator[dict[str, str]]:
         bundle.flush()
 
         async def forward(reader: StreamReader, writer: StreamWriter) -> None:
-            with socket.socket(socket.AF_UNIX) as connection:
+            with _unix_socket() as connection:
                 await asyncio.to_thread(connection.connect, path)  # unlike asyncio's, this call waits at a full backlog
                 await join((reader, writer), await asyncio.open_connection(sock=connection.dup()))
 
@@ -104,7 +104,7 @@ def _ask(path: str) -> Description:
     deadline = time.monotonic() + AGENT_RESTART_SECONDS
     while True:
         try:
-            with socket.socket(socket.AF_UNIX) as connection, connection.makefile("rb") as response:
+            with _unix_socket() as connection, connection.makefile("rb") as response:
                 connection.settimeout(AGENT_RESTART_SECONDS)
                 connection.connect(path)
                 connection.sendall(DESCRIBE)
@@ -162,3 +162,9 @@ async def join(one: tuple[StreamReader, StreamWriter], other: tuple[StreamReader
             writer.close()  # this sends the rest first, and then ends the other direction
 
     await asyncio.gather(copy(one[0], other[1]), copy(other[0], one[1]))
+
+
+def _unix_socket() -> socket.socket:
+    if sys.platform == "win32":
+        raise NotImplementedError
+    return socket.socket(socket.AF_UNIX)

@@ -51,7 +51,7 @@ class _Outliner(pickle.Pickler):
         if value is list:
             return NotImplemented
         if isinstance(value, types.FunctionType):
-            parts = [self._identity(value.__code__), value.__defaults__, value.__kwdefaults__, vars(value)]
+            parts: list[object] = [self._identity(value.__code__), value.__defaults__, value.__kwdefaults__, vars(value)]
             for cell in value.__closure__ or ():
                 with suppress(ValueError):  # the variable has no value yet
                     parts.append(cell.cell_contents)
