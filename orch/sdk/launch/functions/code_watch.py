@@ -48,10 +48,11 @@ class _Outliner(pickle.Pickler):
         """A watch holds these objects, because a new object often gets the `id` of one that was freed."""
 
     def reducer_override(self, value: Any) -> Any:
+        parts: list[object]
         if value is list:
             return NotImplemented
         if isinstance(value, types.FunctionType):
-            parts: list[object] = [self._identity(value.__code__), value.__defaults__, value.__kwdefaults__, vars(value)]
+            parts = [self._identity(value.__code__), value.__defaults__, value.__kwdefaults__, vars(value)]
             for cell in value.__closure__ or ():
                 with suppress(ValueError):  # the variable has no value yet
                     parts.append(cell.cell_contents)
