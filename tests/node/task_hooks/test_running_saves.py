@@ -137,13 +137,22 @@ def test_only_the_first_forced_generation_in_a_row_counts_as_cut_off(runs):
     assert [part.is_torn for part in runs.parts()] == [False, True, False]
 
 
-def test_a_mapped_file_is_read_again_until_its_content_stays_the_same(runs, freezer):
+@pytest.mark.parametrize("is_flushed", [False, True])
+def test_a_mapped_file_is_read_again_until_its_content_stays_the_same(runs, freezer, is_flushed):
+    """A write changes the file's times only if the page was clean, and the kernel may clean it at any moment."""
+
+    def write_once():
+        freezer.at_thaw = lambda: None
+        if is_flushed:
+            table.flush()
+        table[0] = ord("2")
+
     task = runs.start()
     task.write({"c/table": "0"})
     with (task.code / "c/table").open("r+b") as file, mmap.mmap(file.fileno(), 0) as table:
         table[0] = ord("1")
         task.poll()
-        freezer.at_thaw = lambda: table.__setitem__(0, ord("2"))
+        freezer.at_thaw = write_once
         for _ in range(5):
             task.poll(after=61)
     assert (runs.saves(), freezer.pauses) == ([{"c/table": "1"}, {"c/table": "2"}], 3)
