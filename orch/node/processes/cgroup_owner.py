@@ -14,6 +14,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from orch.common.platform import LINUX
+
 _CONTAINER: Final = re.compile(r"(.*/(?:[a-z-]+-)?[0-9a-f]{64}(?:\.scope)?(?:/container)?)(?:/.*)?")
 """Docker, containerd, CRI-O and podman name a cgroup by the container's ID. crun puts the limits on a child."""
 _UNIT: Final = re.compile(r"(.*\.(service|scope))(/.*)?")
@@ -34,6 +36,8 @@ def owned_cgroup(own: str, of_init: str, is_delegated: Callable[[str], bool]) ->
 
 def find_owned_cgroup(root: Path) -> str:
     """`owned_cgroup` of this process, if the hierarchy that is mounted at `root` shows that cgroup."""
+    if not LINUX:
+        return ""
     is_v2 = os.access(root / "cgroup.controllers", os.F_OK)
     tree, controller = (root, "") if is_v2 else (root / "pids", "pids")
     own, of_init = (_cgroup_of(process, controller) for process in ("self", "1"))
