@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Final
 
-from orch.model.errors import OrchError, UserError
+from orch.model.errors import NoLeader, OrchError, UserError
 from orch.sdk.client import api
 from orch.sdk.client.base import NEEDS_TLS
 from orch.sdk.client.settings import Settings, resolve
@@ -48,7 +48,7 @@ def open_client(given: Settings) -> Client:
 
 def _greet(client: Client) -> None:
     """Raises: SystemFailure when no server responds."""
-    with suppress(UserError):  # a denial is a response too
+    with suppress(UserError, NoLeader):  # these are responses too, and a run's requests wait for an election
         api.get_status_leader().send(client)
 
 

@@ -99,3 +99,8 @@ def test_which_host_of_ray_has_the_server(monkeypatch, statuses, given, address)
     monkeypatch.setattr("orch.sdk.client.settings.DEFAULT_ADDRESS", "http://127.0.0.9:1")
     monkeypatch.setattr(connection, "_greet", greet)
     assert orch.connect(given).client.address == address
+
+
+def test_a_program_connects_during_an_election(tmp_path):
+    with serve(tmp_path, lambda _: Reply(500, b"No cluster leader")) as site:
+        assert orch.connect(site.url).client.address == site.url
