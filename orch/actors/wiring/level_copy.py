@@ -18,8 +18,9 @@ async def copy_level(server: Server, directory: Path) -> None:
     stored = 0
     while True:
         state = server.state()
-        if state.cluster_id and state.level != stored:
+        level = state.level  # the state is not valid after the write
+        if state.cluster_id and level != stored:
             with suppress(OSError):  # the replica reports a failed disk
-                await asyncio.to_thread(store_level, directory, state.level)
-                stored = state.level
+                await asyncio.to_thread(store_level, directory, level)
+                stored = level
         await asyncio.sleep(PERIOD_SECONDS)
