@@ -56,7 +56,7 @@ if [ "$tier" = --slow ]; then
     [ ! -s $skipped ] || xargs "${pytest[@]}" "${fast[@]}" <$skipped
 
     # These start whole hosts, which need both cores: beside other tests, `orch up` takes minutes.
-    alone=(tests/cluster/test_{readme,teams_guide,previous_release}.py tests/campaign/test_runs.py)
+    alone=(tests/cluster/test_{readme,teams_guide,previous_release}.py)
 
     # Slow tests wait for much of their time, so two cores serve five workers; tests/conftest.py defines their groups.
     # A line for each slow test, so that a run that hangs or fails says where; a broken machine ends the run early.

@@ -44,6 +44,7 @@ def run_without_violations(faults):
     return root
 
 
+@pytest.mark.extended
 def test_three_faults_lose_nothing_and_need_no_operator():
     from benchmarks.campaign.faults import parse
 

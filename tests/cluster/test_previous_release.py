@@ -331,6 +331,7 @@ def upgrade_and_finalize(hosts, load):
     check_endpoint(hosts)
 
 
+@pytest.mark.extended
 def test_release_0_4_upgrades_with_all_hosts_together_and_its_run_data_migrates():
     with released_cluster("a73491ef") as (hosts, load), undisturbed(hosts, load, keeps_agents=False):
         upgrade(hosts, load)
