@@ -1,8 +1,7 @@
 """Spares the calls of a kept worker a new survey of a directory in which nothing has changed.
 
-A survey lasts while the stamps of its files, its directories and git's rules do. In a large tree on a local disk of
-Linux, inotify says when the stamps need no look. The kernel queues an event before the write returns, so no edit is
-late.
+A survey lasts while the stamps of its files, its directories and git's rules do. Each call looks at all stamps,
+because inotify misses a write through a memory map or through another hard link.
 """
 
 from __future__ import annotations
@@ -12,46 +11,24 @@ import threading
 import time
 from collections.abc import Callable, Hashable, Iterable, Iterator
 from pathlib import Path
-from typing import Any, Final, final
+from typing import Any, Final, NamedTuple
 
 from orch.sdk.launch.uploads.git_state import checkout_of, git_text
 from orch.sdk.launch.uploads.ignored import IGNORE_FILE
 from orch.sdk.launch.uploads.project_files import Stamp, Tree, stamp_of
 from orch.sdk.launch.uploads.upload_index import is_settled
-from orch.task.processes.kernel import DirectoryWatcher
 
 MAX_KEPT: Final = 64
-WATCHED_FROM: Final = 500
-"""Fewer files are quicker to look at than they are worth a user's limited watches."""
-MAPPED_BYTES: Final = 64 << 10
-"""A larger file is always looked at, because inotify does not report a write to a memory map."""
-_LOCAL: Final = frozenset({"ext2", "ext3", "ext4", "xfs", "btrfs", "zfs", "f2fs", "tmpfs", "overlay"})
-"""On another file system, another host may write without an event here."""
 
 Stamps = dict[str, Stamp | None]
 """By path. None stands for a path that does not exist."""
 
 
-@final
-class _Kept:
+class _Kept(NamedTuple):
     """What was derived from a tree, with the stamps that show whether it still holds."""
 
-    def __init__(self, value: Any, always: Stamps, watched: Stamps, watcher: DirectoryWatcher | None) -> None:
-        self.value = value
-        self._always = always
-        self._watched = watched
-        self._watcher = watcher
-        self._has_looked = False
-
-    def holds(self) -> bool:
-        is_quiet = self._watcher is not None and self._watcher.take() == set() and self._has_looked
-        self._has_looked = False  # an interrupt must not lose the events that were just taken
-        self._has_looked = _are_current(self._always) and (is_quiet or _are_current(self._watched))
-        return self._has_looked
-
-    def close(self) -> None:
-        if self._watcher is not None:
-            self._watcher.close()
+    value: Any
+    stamps: Stamps
 
 
 _kept: Final[dict[Hashable, _Kept]] = {}
@@ -67,44 +44,30 @@ def from_survey[T](key: Hashable, survey: Callable[[], Tree], derive: Callable[[
     with _lock:
         kept = _kept.get(key)
         if kept is not None:
-            if kept.holds():
+            if _are_current(kept.stamps):
                 _kept[key] = _kept.pop(key)
                 value: T = kept.value
                 return value
-            _kept.pop(key).close()
+            del _kept[key]
         begun = time.time_ns()
         tree = survey()
         value = derive(tree)
         if (kept := _keep(value, tree, begun)) is not None:
             _kept[key] = kept
         if len(_kept) > MAX_KEPT:
-            _kept.pop(next(iter(_kept))).close()
+            del _kept[next(iter(_kept))]
         return value
 
 
 def _keep(value: Any, tree: Tree, begun: int) -> _Kept | None:
     """None if something has changed so recently that the survey may lack the change."""
     directories = [str(tree.root), *(f"{tree.root}/{name}" for name in tree.directories)]
-    watched = _stamps([*directories, *_ignore_files(directories)])
-    always = _stamps([str(tree.root), *(f"{tree.root}/{name}" for name in tree.named)])
-    for name in tree.files:
-        path = f"{tree.root}/{name}"
-        status = _status(path)
-        if status is None:
-            return None
-        is_seen_by_watch = status.st_nlink == 1 and status.st_size < MAPPED_BYTES
-        (watched if is_seen_by_watch else always)[path] = stamp_of(status)
-    if not _are_settled((*always.values(), *watched.values()), begun):
+    files = _stamps(f"{tree.root}/{name}" for name in tree.files)
+    stamps = files | _stamps([*directories, *_ignore_files(directories)])
+    if None in files.values() or not _are_settled(stamps.values(), begun):
         return None
     rules = _stamps(_git_rules(tree.root, directories))
-    if not _are_settled(rules.values(), begun):
-        return None
-    watcher = None
-    if len(watched) >= WATCHED_FROM and _is_on_local_disk(tree.root):
-        watcher = DirectoryWatcher()
-        for directory in directories:
-            watcher.watch(directory)
-    return _Kept(value, always | rules, watched, watcher)
+    return _Kept(value, stamps | rules) if _are_settled(rules.values(), begun) else None
 
 
 def _status(path: str) -> os.stat_result | None:
@@ -153,21 +116,10 @@ def _git_rules(root: Path, directories: Iterable[str]) -> Iterator[str]:
         yield from (str(checkout / name) for name in names)
 
 
-def _is_on_local_disk(root: Path) -> bool:
-    """Whether the tree and all that is mounted in it are."""
-    import psutil  # slow, and small projects do without
-
-    kinds = {Path(mount.mountpoint): mount.fstype for mount in psutil.disk_partitions(all=True)}
-    own = next((kinds[place] for place in (root, *root.parents) if place in kinds), "")
-    return _LOCAL.issuperset([own, *(kind for place, kind in kinds.items() if place.is_relative_to(root))])
-
-
 def _start_afresh() -> None:
-    """A child would take the parent's events."""
+    """Another thread of the parent may hold the lock."""
     global _lock
     _lock = threading.Lock()
-    while _kept:
-        _kept.popitem()[1].close()
 
 
 if hasattr(os, "register_at_fork"):

@@ -135,10 +135,8 @@ EDITS = {
 }
 
 
-@pytest.mark.parametrize("watched_from", [1, 1000], ids=["watched", "looked at"])
 @pytest.mark.parametrize("edit", EDITS)
-def test_which_edits_need_a_new_worker(project, edit, watched_from, monkeypatch):
-    monkeypatch.setattr(kept_surveys, "WATCHED_FROM", watched_from)
+def test_which_edits_need_a_new_worker(project, edit, monkeypatch):
     monkeypatch.setattr(kept_surveys, "is_settled", lambda *_: True)
     settings, change, needs_worker = EDITS[edit]
     project.settings |= copy.deepcopy(settings)

@@ -11,18 +11,15 @@ from orch.sdk.launch.uploads.project_files import survey
 from tests.support.cases import cases
 from tests.support.projects import backdate, write
 
-LARGE = "x" * kept_surveys.MAPPED_BYTES
 
-
-@pytest.fixture(params=[1, 1000], ids=["watched", "looked at"])
-def root(tmp_path, monkeypatch, request):
+@pytest.fixture
+def root(tmp_path, monkeypatch):
     """The directory `app` of a checkout."""
-    files = {"app/src/a.py": "a", "app/large": LARGE, "app/run.log": "", "app/linked": "", ".gitignore": "*.log\n"}
+    files = {"app/src/a.py": "a", "app/table": "x", "app/run.log": "", "app/linked": "", ".gitignore": "*.log\n"}
     write(tmp_path, files | {"rules": ""})
     os.link(tmp_path / "app/linked", tmp_path / "other name")
     git(tmp_path, "init", "-q")
     git(tmp_path, "config", "core.excludesFile", str(tmp_path / "rules"))
-    monkeypatch.setattr(kept_surveys, "WATCHED_FROM", request.param)
     monkeypatch.setattr(kept_surveys, "is_settled", lambda *_: True)
     backdate(tmp_path)
     return tmp_path / "app"
@@ -58,8 +55,8 @@ def test_a_survey_after(root, change, is_repeated):
     assert (surveyed(root) is not first) == is_repeated
 
 
-def test_a_write_to_a_large_memory_map_is_seen(root):
-    with (root / "large").open("r+b") as file, mmap.mmap(file.fileno(), 0) as memory:
+def test_a_write_to_a_memory_map_is_seen(root):
+    with (root / "table").open("r+b") as file, mmap.mmap(file.fileno(), 0) as memory:
         first = surveyed(root)
         assert surveyed(root) is first
         memory[0] = ord("y")
@@ -71,9 +68,3 @@ def test_a_survey_right_after_a_write_is_not_kept(root, monkeypatch):
     monkeypatch.setattr(kept_surveys, "is_settled", lambda stamp, _: stamp[0] != len("just saved"))
     (root / "src/a.py").write_text("just saved")
     assert surveyed(root) is not surveyed(root)
-
-
-def test_a_network_file_system_is_not_watched(root, monkeypatch):
-    monkeypatch.setattr(kept_surveys, "_LOCAL", frozenset())
-    surveyed(root)
-    assert kept_surveys._kept[root]._watcher is None
