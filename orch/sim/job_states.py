@@ -26,6 +26,8 @@ from orch.sim.checkers import Violation
 RULE: Final = "job state"
 _EXPLAINED: Final = (State.FAILED, State.DEGRADED, State.CRASH_LOOP, State.CANNOT_FIT, State.DEPLOYMENT_FAILED)
 """The states that always have a cause."""
+_FAILURES: Final = ("exit code", "start failure", "task failure", "signal")
+_LAST_ENDS: Final = frozenset({*_FAILURES, "success", "gang", "time limit", "OOM", "failed check", "stalled"})
 
 
 class _End(NamedTuple):
@@ -52,6 +54,8 @@ class JobStates:
         """By create index, the maps and arrays whose last version with workers has ended with all its items."""
         self._started: dict[int, Job] = {}
         """Each job's last version that was not stopped, by the job's create index."""
+        self._queued: dict[int, int] = {}
+        """By create index, the version of each job that was last shown as queued."""
 
     def check(self, events: Sequence[Event], state: Snapshot, *, now: int) -> None:
         """Check each job that the command has touched. Raises: Violation."""
@@ -76,8 +80,13 @@ class JobStates:
         self.seen.add((job.type, shown.state))
         if shown.state not in expected:
             problem = f"should be {' or '.join(sorted(expected))}"
+        elif shown.state is State.SUCCEEDED and self._queued.get(job.create_index) == job.version and _count(job):
+            problem = "was queued just before, with nothing left to run"
         else:
             problem = _contradiction(shown, job, allocs)
+        self._queued.pop(job.create_index, None)
+        if shown.state is State.QUEUED:
+            self._queued[job.create_index] = job.version
         if problem:
             listed = [
                 f"{alloc.name} v{alloc.job_version} {alloc.desired_status}/{alloc.client_status}" for alloc in allocs
@@ -196,6 +205,8 @@ def _unfinished(job: Job, allocs: Sequence[Allocation], state: Snapshot) -> set[
         return {State.SLEEPING, State.FAILED} if _has_failed_deployment(job, state) else {State.SLEEPING}
     if not _count(job):
         return {State.SCALED_TO_ZERO}
+    if not live and not is_short and _may_be_over(job, allocs, state):
+        return {State.DEGRADED if _has_problem(job, allocs) else State.RUNNING}
     if _has_problem(job, allocs) or (is_short and RUNNING in statuses and job.type in (SERVICE, SYSTEM)):
         if live:
             return loops | {State.DEGRADED}
@@ -207,6 +218,22 @@ def _unfinished(job: Job, allocs: Sequence[Allocation], state: Snapshot) -> set[
     if RUNNING in statuses and is_detached_shell(job):
         return loops | {State.HELD}
     return loops | (_rollout(job, state) or {State.RUNNING if RUNNING in statuses else State.STARTING})
+
+
+def _may_be_over(job: Job, allocs: Sequence[Allocation], state: Snapshot) -> bool:
+    """Whether nobody has taken a node from the last attempts of batch work, and no further attempt is planned."""
+    own = sorted((alloc for alloc in allocs if alloc.job_version == job.version), key=lambda alloc: alloc.create_index)
+    if job.type not in (BATCH, SYSBATCH) or not own:
+        return False
+    if has_items(job) and any(alloc.desired_transition.completes_job for alloc in own):
+        return True
+    if job.is_gang:
+        own = [alloc for alloc in own if alloc.create_index == own[-1].create_index]
+    ends = {_slot(alloc, job): alloc.termination_reason for alloc in own}
+    ends |= {_slot(alloc, job): "success" for alloc in own if alloc.termination_reason == "success"}
+    planned = [one for one in state.evals_by_job(job.namespace, job.id) if one.status in ("pending", "blocked")]
+    is_planned = any(one.status == "blocked" or one.wait_until for one in planned)
+    return not is_planned and set(ends.values()) <= _LAST_ENDS
 
 
 def _has_problem(job: Job, allocs: Sequence[Allocation]) -> bool:
@@ -225,7 +252,7 @@ def _has_problem(job: Job, allocs: Sequence[Allocation]) -> bool:
 def _has_left_a_gap(alloc: Allocation, job: Job) -> bool:
     is_wanted = alloc.job_version == job.version or (job.type == SERVICE and alloc.desired_status == RUN)
     bad_ends = ("lost",) * (job.type != SYSTEM)
-    has_failed = alloc.termination_reason in (*bad_ends, "exit code", "start failure", "task failure", "signal")
+    has_failed = alloc.termination_reason in (*bad_ends, *_FAILURES)
     return is_wanted and has_failed and alloc.is_client_terminal and not alloc.next_allocation
 
 

@@ -12,23 +12,29 @@ from orch.core.job_state.releases import release_state
 from orch.core.job_state.tally import Tally, is_sleeping
 from orch.core.scheduling.explanation.parent_holds import held_by_parents
 from orch.core.state.snapshot import Snapshot
-from orch.core.state.workloads.outcome import Outcome, cause_of_outcome, held_allocs, shown_outcome
+from orch.core.state.workloads.outcome import Outcome, cause_of_outcome, held_allocs, shown_outcome, standing_allocs
+from orch.core.state.workloads.workers import have_all_items_ended
 from orch.model.allocs.alloc import PENDING, RUNNING, UNKNOWN, Allocation
-from orch.model.allocs.termination import Reason
+from orch.model.allocs.termination import Reason, reason_of
 from orch.model.jobs.job import BATCH, DEAD, SYSBATCH, Job
 from orch.model.jobs.state import OF_OUTCOME, OWN_FAILURE, State, Verdict
 from orch.model.runs import stalls
 from orch.model.runs.holding import has_ended, is_detached_shell
-from orch.model.runs.kinds import has_calls
+from orch.model.runs.kinds import has_calls, has_items
 from orch.model.scheduling import deployment as deployments
 from orch.model.scheduling.deployment import Deployment
-from orch.model.scheduling.evaluation import Evaluation
+from orch.model.scheduling.evaluation import BLOCKED, Evaluation
+from orch.model.scheduling.evaluation import PENDING as EVAL_PENDING
 from orch.model.scheduling.waiting import INFEASIBLE, RESOURCES, Waiting
 from orch.model.spec.files.durations import format_duration
 from orch.task.pasting import job_command
 
 _PROGRAMS_OWN: Final = (Reason.SUCCESS, Reason.EXIT_CODE, Reason.SIGNAL, Reason.OOM, Reason.TIME_LIMIT)
 """The ends whose exit codes a local run has too."""
+_OWN_ENDS: Final = frozenset(
+    (*_PROGRAMS_OWN, Reason.START_FAILURE, Reason.FAILED_CHECK, Reason.TASK_FAILURE, Reason.STALLED, Reason.GANG)
+)
+"""The ends that can be a job's last. Work that has lost its node or its turn returns to the queue."""
 _ALIVE: Final = (RUNNING, PENDING, UNKNOWN, allocs.FAILING_CHECK, allocs.FAILING_STORE, allocs.UNHEALTHY)
 """The healths of allocations whose tasks may run."""
 
@@ -105,10 +111,12 @@ def _state_of_work(view: Snapshot, found: Condition) -> State:
     if counts[allocs.CRASH_LOOP]:
         return State.CRASH_LOOP
     is_alive = any(counts[status] for status in _ALIVE)
+    if not is_alive and not found.unplaced and _is_ending(view, job):
+        return State.DEGRADED if tally.broken else State.RUNNING
     if tally.broken or tally.stalled or (found.missing and counts[RUNNING]):
         if is_alive:
             return State.DEGRADED
-        # Batch work has failed only once it has ended; until then a replacement is due.
+        # Batch work that is not ending waits for a replacement.
         return _state_in_queue(view, job) if job.type in (BATCH, SYSBATCH) else State.FAILED
     has_worker = has_calls(job) and (counts[RUNNING] or counts[PENDING])  # any worker does all the work
     # The scheduler counts a new job's unplaced allocations only after it has put the job into the queue.
@@ -125,6 +133,22 @@ def _state_of_work(view: Snapshot, found: Condition) -> State:
     if job.status == DEAD:  # a service whose allocations are gone
         return State.UNKNOWN
     return _state_in_queue(view, job)  # a system job without a node, or a gang between two attempts
+
+
+def _is_ending(view: Snapshot, job: Job) -> bool:
+    """Whether batch work has ended by itself, and no scheduler has asked for more yet."""
+    if job.type not in (BATCH, SYSBATCH):
+        return False
+    slots = standing_allocs(view, job)
+    if has_items(job) and have_all_items_ended(slots):
+        return True
+    if not slots or any(reason_of(alloc) not in _OWN_ENDS for alloc in slots):
+        return False
+    return not any(map(_is_for_later, view.evals_by_job(job.namespace, job.id)))
+
+
+def _is_for_later(evaluation: Evaluation) -> bool:
+    return evaluation.status == BLOCKED or (evaluation.status == EVAL_PENDING and evaluation.wait_until > 0)
 
 
 def _state_in_queue(view: Snapshot, job: Job) -> State:

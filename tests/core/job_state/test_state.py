@@ -57,6 +57,20 @@ def test_a_cause_is_in_the_users_words(fields, shown, hidden):
     assert job_state(view, job, NOW).cause == (hidden or shown)
 
 
+@cases(
+    "ended, evaluation, expected",
+    after_a_success=(alloc(status="complete"), {}, "running"),
+    after_a_failure=(alloc(status="failed", task_states={"main": EXIT_3}), {}, "degraded"),
+    with_a_retry_planned=(alloc(status="failed", task_states={"main": EXIT_3}), {"wait_until": NOW}, "queued"),
+    with_a_retry_blocked=(alloc(status="failed", task_states={"main": EXIT_3}), {"status": "blocked"}, "queued"),
+    after_a_preemption=(alloc(status="complete", termination_reason="preempted"), {}, "queued"),
+    as_a_new_version=(alloc(status="complete", job_version=7), {}, "queued"),
+)
+def test_batch_work_that_has_ended_is_queued_only_if_more_is_due(ended, evaluation, expected):
+    job = version(kind="batch", status="pending")
+    assert state_of(job, allocs=[ended], evals=[make_eval("next", **evaluation)]).state == expected
+
+
 def test_every_state_has_a_meaning():
     assert list(MEANINGS) == list(State)
 
