@@ -1,7 +1,6 @@
 """The pages show the servers' record of a job, and mark what they hide or leave out."""
 
 import asyncio
-import re
 import shutil
 import time
 
@@ -73,8 +72,9 @@ async def test_a_map_keeps_its_times_and_its_rate_over_a_stop_and_a_start(page, 
     await page.click("Start")
     await page.confirm("Start")
     await page.wait(f"{TITLE}.includes('running')")
-    rate = re.search(r"Average rate ([\d.]+) per (second|minute)", await page.evaluate("words(document.body)"))
-    assert rate and float(rate[1]) <= {"second": 5, "minute": 300}[rate[2]]
+    # Each version of the job loads its counts anew, after the title.
+    rate = await page.wait(r"words(document.body).match(/Average rate ([\d.]+) per (second|minute)/)")
+    assert float(rate[1]) <= {"second": 5, "minute": 300}[rate[2]]
     after = await api.ok("GET", path)
     assert (after["SubmitTime"], after["StartTime"], after["EndTime"]) == (before["SubmitTime"], before["StartTime"], 0)
     (listed,) = (await api.ok("GET", f"/v1/runs/list?match={handle.id}"))["Jobs"]
