@@ -2,6 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from functools import partial
+
+from msgspec.structs import replace
+
 from orch.cli.command import JSON, Call, command, switch
 from orch.cli.display.job_listing import SHOWN_FINISHED, SHOWN_UNFINISHED, show_listing
 from orch.cli.failure import Failure
@@ -39,9 +44,22 @@ def ls(call: Call) -> None:
 def _read(call: Call, word: str) -> JobListing:
     is_short = not (call.on("all") or call.on("json"))
     limits = {"unfinished": SHOWN_UNFINISHED, "finished": SHOWN_FINISHED} if is_short else {}
-    listing = read_listing(call, match=word or None, mine=call.on("mine"), details=True, **limits)
-    if listing is not None:
-        return listing
+    read = partial(read_listing, call, match=word or None, mine=call.on("mine"), details=True)
+    if (listing := read(**limits)) is not None:
+        return _with_later_pages(call, listing, read)
     with call.trying("Error: cannot list the jobs"):
         call.send(api.get_jobs(per_page=1))  # a rejected token gets the usual advice
     raise Failure(f"Error: this list needs the read-job capability; try `{call.program} job status`")
+
+
+def _with_later_pages(call: Call, first: JobListing, read: Callable[..., JobListing | None]) -> JobListing:
+    """A job that is garbage-collected meanwhile is on two pages, and is listed once."""
+    jobs, page = {(job.namespace, job.id): job for job in first.jobs}, first
+    while page.unread:
+        call.warn(f"Reading history: {page.unread:,} to go")
+        if (later := read(before=page.before)) is None:
+            raise Failure("Error: cannot list the jobs: the token has lost the read-job capability")
+        page = later
+        for job in page.jobs:
+            jobs.setdefault((job.namespace, job.id), job)
+    return replace(first, jobs=tuple(jobs.values()))

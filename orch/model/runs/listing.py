@@ -20,7 +20,7 @@ class ListedJob(Record):
     """One job. Times are in ns, and 0 if unknown. `index` is the job's create index.
 
     `state` is a `State`, and `cause` says why the job has failed or waits. `items_done` and `items_failed` are None
-    unless they were counted. Of older garbage-collected jobs, a list has only the ID and the state.
+    unless they were counted. A garbage-collected job whose record cannot be read has only an ID and a state.
     """
 
     id: str
@@ -62,12 +62,15 @@ class ListedJob(Record):
 class JobListing(Record):
     """The first of the unfinished jobs and of the finished jobs, each newest first.
 
-    `counts` has all jobs by state, except the `collected_count` jobs that were garbage-collected.
+    `counts` has all jobs by state, except the `collected_count` jobs that were garbage-collected. A list without a
+    limit may leave collected jobs `unread`; a request with its `before` continues the list.
     """
 
     jobs: tuple[ListedJob, ...] = ()
     counts: Mapping[str, int] = {}
     collected_count: int = 0
+    unread: int = 0
+    before: int = 0
 
 
 def as_tree(jobs: Sequence[ListedJob]) -> list[tuple[int, ListedJob]]:

@@ -76,12 +76,12 @@ def world():
     a_name_of_another_user=({"match": "bad", "mine": "1"}, "", ""),
 )
 def test_the_jobs_of_a_short_list(world, values, unfinished, finished):
-    found = finish(select(world.state, Wanted.of(query_of(**values)), world.now, most_collected=None))
+    found = finish(select(world.state, Wanted.of(query_of(**values)), world.now))
     assert [" ".join(one.job.id for one in rows) for rows in found[:2]] == [unfinished, finished]
 
 
 def test_a_short_list_also_counts_the_jobs_beyond_its_limits(world):
-    found = finish(select(world.state, Wanted.of(query_of(finished="1")), world.now, most_collected=None))
+    found = finish(select(world.state, Wanted.of(query_of(finished="1")), world.now))
     assert found.counts == {"running": 2, "queued": 1, "succeeded": 2, "failed": 1, "stopped": 1}
 
 

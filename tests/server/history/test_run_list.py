@@ -13,6 +13,7 @@ from orch.cli.commands.overview import QUEUES
 from orch.cli.display.restore_report import warn_of_stops
 from orch.cli.flags import parse
 from orch.model.errors import BadRequest, NotFound
+from orch.server.api.runs import collected_rows, selection
 from tests.support.cli import run as run
 from tests.support.history import batch, world_of
 from tests.support.history import short_rounds as short_rounds
@@ -204,6 +205,27 @@ def test_the_flags_of_logs_outputs_ls_and_cancel(world, run, tmp_path, monkeypat
 def empty_world(tmp_path):
     with world_of(tmp_path, {"acl_enabled": "1"}) as made:
         yield made
+
+
+def test_ls_all_gives_every_collected_job_its_row_however_many_requests_that_takes(empty_world, run, monkeypatch):
+    monkeypatch.setattr(collected_rows, "READ_SECONDS", -1)
+    monkeypatch.setattr(collected_rows, "BATCH", 1)
+    monkeypatch.setattr(selection, "MAX_SEARCHED", 1)
+    world, names = empty_world, ["first", "second", "third"]
+
+    def ls(*words):
+        return run("ls", "-address", world.address, "-token", world.token, "-json", *words)
+
+    for code, name in enumerate(names, 1):
+        world.finish(batch(name, f"exit {code}"))
+    before = json.loads(ls().out)
+    assert [row["Cause"] for row in before] == [f"exited with code {code}" for code in (3, 2, 1)]
+    for name in names:
+        world.collect(name)
+    for words in ((), ("-mine",), ("*",)):
+        after = ls(*words)
+        assert json.loads(after.out) == before
+        assert after.err.splitlines() == ["Reading history: 2 to go", "Reading history: 1 to go"]
 
 
 def test_the_servers_count_jobs_allocations_and_failures(empty_world):

@@ -32,6 +32,8 @@ OWN_ROUTES: Final = (
     "/v1/health/job/",
 )
 NOMAD_ROUTES: Final = ("/v1/job/", "/v1/allocation/", "/v1/allocations")
+SMALL_RECORD: Final = 50
+"""In allocations and evaluations."""
 
 
 class _LastRead:
@@ -93,9 +95,16 @@ async def last_state(server: Server, row: JobHistory) -> StateStore | None:
         return latest[1]
     if row.record is None or (record := await server.history.record(row)) is None:
         return None
-    past = await asyncio.to_thread(_restored, record, server.state().level)
+    past = await state_of_record(record, server.state().level)
     last_read.entry = row.record, past
     return past
+
+
+async def state_of_record(record: FinalRecord, level: int) -> StateStore:
+    """A state that has only the record's job. A thread would cost more than a small record does."""
+    if len(record.allocs) + len(record.evals) <= SMALL_RECORD:
+        return _restored(record, level)
+    return await asyncio.to_thread(_restored, record, level)
 
 
 def _restored(record: FinalRecord, level: int) -> StateStore:

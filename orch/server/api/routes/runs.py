@@ -46,7 +46,8 @@ async def run_list(server: Server, query: Query) -> Any:
     """The `JobListing` of the jobs that `match` names, that are `mine` and that are `runs`, or of all jobs.
 
     `unfinished` and `finished` limit the rows. `details` adds exceptions and the counts of items.
-    `by_activity` prefers the runs that have nodes, and those that have ended last.
+    `by_activity` prefers the runs that have nodes, and those that have ended last. If `Unread` is not 0, the same
+    request with `before` set to `Before` gives further garbage-collected jobs.
     """
     return msgspec.to_builtins(await list_jobs(server, query))
 

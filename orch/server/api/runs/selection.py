@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from orch.core.acl.members import member_name
-from orch.core.state.rows.steps import Steps, batches
+from orch.core.state.rows.steps import Steps, batches, in_steps
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.workloads.job_history import collected_job
 from orch.model.errors import BadRequest
@@ -15,7 +15,7 @@ from orch.model.jobs.job import DEAD, PENDING, Job
 from orch.model.jobs.job_history import JobHistory
 from orch.model.jobs.state import State
 from orch.model.runs.kinds import has_result
-from orch.model.runs.listing import is_named, may_be_named
+from orch.model.runs.listing import ListedJob, is_named, may_be_named
 from orch.server.api.http.query import Query
 from orch.server.api.routes.multiregion import away_jobs
 from orch.server.api.summaries.job_index import (
@@ -32,6 +32,9 @@ from orch.server.api.summaries.job_index import (
 from orch.server.api.summaries.job_lists import Listed, newest_settled, with_statuses
 from orch.server.api.summaries.workload import submit_time_of
 
+MAX_SEARCHED: Final = 100
+"""The collected jobs among which a short list with a filter looks. A lookup must not wait for all of history."""
+
 
 class Wanted(NamedTuple):
     """The request for a list. `unfinished` and `finished` limit the rows; None is no limit."""
@@ -42,6 +45,8 @@ class Wanted(NamedTuple):
     is_runs: bool
     unfinished: int | None
     finished: int | None
+    before: int | None = None
+    """A later page of a list has only the collected jobs below this create index."""
 
     @classmethod
     def of(cls, query: Query) -> Wanted:
@@ -49,7 +54,7 @@ class Wanted(NamedTuple):
         limits = query.number("unfinished"), query.number("finished")
         if any(limit is not None and not 0 <= limit < 2**31 for limit in limits):
             raise BadRequest("the parameters unfinished and finished take a number of jobs")
-        return cls(query, query.text("match"), query.flag("mine"), query.flag("runs"), *limits)
+        return cls(query, query.text("match"), query.flag("mine"), query.flag("runs"), *limits, query.number("before"))
 
     @property
     def is_by_activity(self) -> bool:
@@ -72,6 +77,12 @@ class Wanted(NamedTuple):
             return False
         return not self.is_runs or has_result(job)
 
+    def accepts_row(self, row: ListedJob, user: str) -> bool:
+        """As `accepts`, for a job of which only the row and the user are left."""
+        is_match = not self.word or is_named(row.id, row.name, self.word)
+        is_own = not self.is_mine or user in self.users(row.namespace)
+        return is_match and is_own and (row.is_run or not self.is_runs)
+
 
 class Selection(NamedTuple):
     """Newest first. `collected` are candidates: only their final records tell whether they fit a filter."""
@@ -83,9 +94,11 @@ class Selection(NamedTuple):
     collected_count: int
 
 
-def select(state: Snapshot, wanted: Wanted, now: int, *, most_collected: int | None) -> Steps[Selection]:
+def select(state: Snapshot, wanted: Wanted, now: int) -> Steps[Selection]:
     """A list without a filter, and the list of the caller's runs, do not visit the other finished jobs."""
     indexes = yield from job_indexes(state, wanted.query.namespaces, now)
+    if wanted.before is not None:
+        return Selection([], [], Counter(), (yield from _collected(state, wanted, indexes)), 0)
     if wanted.word or wanted.is_mine != wanted.is_runs:
         rows = yield from _matching(state, wanted, indexes, now)
         counts = Counter(one.status for one in rows)
@@ -103,7 +116,7 @@ def select(state: Snapshot, wanted: Wanted, now: int, *, most_collected: int | N
         rows.sort(key=lambda one: one.status in (State.QUEUED, State.CANNOT_FIT))
     finished = [one for one in rows if one.job.status == DEAD][: wanted.finished]
     has_room = wanted.finished is None or len(finished) < wanted.finished
-    collected = (yield from _collected(state, wanted, indexes, most_collected)) if has_room else []
+    collected = (yield from _collected(state, wanted, indexes)) if has_room else []
     unfinished = [one for one in rows if one.job.status != DEAD][: wanted.unfinished]
     return Selection(unfinished, finished, counts, collected, sum(index.count(COLLECTED) for index in indexes))
 
@@ -153,12 +166,12 @@ def _matching(state: Snapshot, wanted: Wanted, indexes: Sequence[JobIndex], now:
     return (yield from with_statuses(state, indexes, [job for job in found if job.id == wanted.word] or found, now))
 
 
-def _collected(
-    state: Snapshot, wanted: Wanted, indexes: Sequence[JobIndex], most: int | None
-) -> Steps[list[JobHistory]]:
+def _collected(state: Snapshot, wanted: Wanted, indexes: Sequence[JobIndex]) -> Steps[list[JobHistory]]:
+    most = MAX_SEARCHED if wanted.is_filtered and wanted.finished is not None else wanted.finished
     keys: list[tuple[str, str]] = []
     for batch in batches(newest_of([(index, COLLECTED) for index in indexes], None if wanted.word else most)):
         keys += [key for key in batch if not wanted.word or may_be_named(key[1], wanted.word)]
         yield
     keys = [key for key in keys if key[1] == wanted.word] or keys
-    return [row for key in keys[:most] if (row := collected_job(state, *key)) is not None]
+    rows = yield from in_steps(keys[:most], lambda key: collected_job(state, *key))
+    return [row for row in rows if row is not None and (wanted.before is None or row.job_index < wanted.before)]

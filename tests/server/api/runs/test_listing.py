@@ -38,9 +38,9 @@ def collected(name, index, **fields):
     return JobHistory(job_id=name, job_index=index, **known)
 
 
-def select(rows, principal=EVERYBODY, most=None, **values):
+def select(rows, principal=EVERYBODY, **values):
     wanted = selection.Wanted.of(Query(values=values, principal=principal))
-    return finish(selection.select(state_of(*rows), wanted, 0, most_collected=most))
+    return finish(selection.select(state_of(*rows), wanted, 0))
 
 
 HISTORY = (
@@ -57,17 +57,24 @@ HISTORY = (
 
 
 @cases(
-    "values, most, ids",
-    newest_first=({}, None, "other train-6a7b8c9d0e1f eval-0a1b2c3d4e5f train"),
-    limited=({}, 1, "other"),
-    a_name_is_sought_beyond_the_limit=({"match": "eval*"}, 1, "eval-0a1b2c3d4e5f"),
-    matches_are_limited=({"match": "train*"}, 1, "train-6a7b8c9d0e1f"),
-    an_id_beats_a_name=({"match": "train"}, None, "train"),
-    none_while_the_state_fills_the_list=({"finished": "1"}, None, ""),
+    "values, ids",
+    newest_first=({}, "other train-6a7b8c9d0e1f eval-0a1b2c3d4e5f train"),
+    limited=({"finished": "2"}, "other train-6a7b8c9d0e1f"),
+    a_name_is_sought_beyond_the_limit=({"match": "eval*", "finished": "2"}, "eval-0a1b2c3d4e5f"),
+    matches_are_limited=({"match": "train*", "finished": "2"}, "train-6a7b8c9d0e1f"),
+    all_matches_without_a_limit=({"match": "train*"}, "train-6a7b8c9d0e1f train"),
+    an_id_beats_a_name=({"match": "train"}, "train"),
+    none_while_the_state_fills_the_list=({"finished": "1"}, ""),
 )
-def test_the_collected_jobs_of_a_list(values, most, ids):
-    found = select(HISTORY, most=most, **values)
+def test_the_collected_jobs_of_a_list(values, ids, monkeypatch):
+    monkeypatch.setattr(selection, "MAX_SEARCHED", 1)
+    found = select(HISTORY, **values)
     assert (" ".join(row.job_id for row in found.collected), found.collected_count) == (ids, 4)
+
+
+def test_a_later_page_has_only_older_collected_jobs():
+    found = select(HISTORY, before="4")
+    assert ([row.job_id for row in found.collected], found.finished) == (["eval-0a1b2c3d4e5f", "train"], [])
 
 
 @cases("values", my_runs={"runs": "1"}, my_jobs={})
