@@ -2,19 +2,18 @@
 
 Both return a limited number of objects per type, in key order, and report which types were truncated. Scanning a
 million objects takes a second, so a search runs in steps. The caller enforces ACLs through the contexts and through
-`may_see`, which is called for each object. That matters most for variables, which are searched in all namespaces
-whatever the request says.
+`may_see`, which is called for each object that could be returned. That matters most for variables, which are searched
+in all namespaces whatever the request says.
 """
 
 from __future__ import annotations
 
-import heapq
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from itertools import islice
-from operator import methodcaller
+from itertools import batched, islice
+from operator import attrgetter, methodcaller
 from typing import Any, Final, NamedTuple
 
-from orch.core.state.rows.prefixes import BadPrefix, even_prefix, id_digits
+from orch.core.state.rows.prefixes import BadPrefix, even_prefix, id_start
 from orch.core.state.rows.steps import Steps
 from orch.core.state.snapshot import Snapshot
 from orch.model.errors import UserError
@@ -31,28 +30,28 @@ MIN_TEXT: Final = 2
 
 
 class Kind(NamedTuple):
-    """How to search one context: functions that list its objects and return an object's name."""
+    """How to search one context: a function that lists its objects, and the field that has an object's name."""
 
     records: Callable[[Snapshot], Iterable[Any]]
-    name: Callable[[Any], str]
+    name: str
     is_id: bool = False
     has_namespace: bool = True
 
 
 KINDS: Final[Mapping[str, Kind]] = {
-    "allocs": Kind(methodcaller("allocs"), lambda r: r.id, is_id=True),
-    "jobs": Kind(methodcaller("jobs"), lambda r: r.id),
-    "nodes": Kind(methodcaller("nodes"), lambda r: r.id, is_id=True, has_namespace=False),
-    "node_pools": Kind(methodcaller("node_pools"), lambda r: r.name, has_namespace=False),
-    "evals": Kind(methodcaller("evals"), lambda r: r.id, is_id=True),
-    "deployment": Kind(methodcaller("deployments"), lambda r: r.id, is_id=True),
-    "plugins": Kind(methodcaller("csi_plugins"), lambda r: r.id, has_namespace=False),
-    "volumes": Kind(methodcaller("csi_volumes"), lambda r: r.id),
-    "scaling_policy": Kind(methodcaller("scaling_policies"), lambda r: r.id, has_namespace=False),
-    "vars": Kind(methodcaller("variables"), lambda r: r.path, has_namespace=False),
-    "namespaces": Kind(methodcaller("namespaces"), lambda r: r.name, has_namespace=False),
-    "host_volumes": Kind(methodcaller("host_volumes"), lambda r: r.id),
-    "quotas": Kind(methodcaller("quotas"), lambda r: r.name, has_namespace=False),
+    "allocs": Kind(methodcaller("allocs"), "id", is_id=True),
+    "jobs": Kind(methodcaller("jobs"), "id"),
+    "nodes": Kind(methodcaller("nodes"), "id", is_id=True, has_namespace=False),
+    "node_pools": Kind(methodcaller("node_pools"), "name", has_namespace=False),
+    "evals": Kind(methodcaller("evals"), "id", is_id=True),
+    "deployment": Kind(methodcaller("deployments"), "id", is_id=True),
+    "plugins": Kind(methodcaller("csi_plugins"), "id", has_namespace=False),
+    "volumes": Kind(methodcaller("csi_volumes"), "id"),
+    "scaling_policy": Kind(methodcaller("scaling_policies"), "id", has_namespace=False),
+    "vars": Kind(methodcaller("variables"), "path", has_namespace=False),
+    "namespaces": Kind(methodcaller("namespaces"), "name", has_namespace=False),
+    "host_volumes": Kind(methodcaller("host_volumes"), "id"),
+    "quotas": Kind(methodcaller("quotas"), "name", has_namespace=False),
 }
 ALL: Final = tuple(context for context in KINDS if context != "quotas")
 """The contexts of `all`, in Nomad's order. Quotas join them only in a cluster that has quotas."""
@@ -121,7 +120,7 @@ def search_prefix(
             records, more = yield from _first_records(view, context, start, namespace, may_see)
         except BadPrefix:
             continue
-        names = map(KINDS[context].name, records)
+        names = map(attrgetter(KINDS[context].name), records)
         matches[context] = tuple(name for name in names if name.startswith(prefix))
         if more:
             truncated.add(context)
@@ -133,24 +132,24 @@ def _first_records(
 ) -> Steps[tuple[list[Any], bool]]:
     """The first objects with this prefix, in key order, and whether there are more."""
     kind = KINDS[context]
-    digits = id_digits(start) if kind.is_id else ""
+    beginning = id_start(start) if kind.is_id else start
     wanted = namespace or DEFAULT_NAMESPACE
+    records = list(kind.records(view))  # a copy: the table changes during the search
+    # IDs are unique in the cluster, names only within their namespace.
+    is_scoped = not kind.is_id and any(hasattr(record, "namespace") for record in records[:1])
+    name_of = attrgetter(kind.name)
+    order = attrgetter("namespace", kind.name) if is_scoped else name_of
 
-    def is_wanted(record: Any) -> bool:
-        return bool(
-            (record.id.replace("-", "").startswith(digits) if kind.is_id else kind.name(record).startswith(start))
-            and (wanted == "*" or not kind.has_namespace or record.namespace == wanted)
-            and may_see(context, record)
-        )
-
-    def order(record: Any) -> tuple[str, str]:
-        # IDs are unique in the cluster, names only within their namespace.
-        return ("" if kind.is_id else getattr(record, "namespace", ""), kind.name(record))
+    def is_visible(record: Any) -> bool:
+        return (wanted == "*" or not kind.has_namespace or record.namespace == wanted) and may_see(context, record)
 
     first: list[Any] = []
-    left = iter(list(kind.records(view)))  # a copy: the table changes during the search
-    while step := list(islice(left, STEP)):
-        first = heapq.nsmallest(MAX_OBJECTS + 1, [*first, *filter(is_wanted, step)], key=order)
+    for step in batched(records, STEP, strict=False):
+        found = [record for record in step if name_of(record).startswith(beginning)] if beginning else step
+        if len(first) > MAX_OBJECTS:
+            last = order(first[-1])
+            found = [record for record in found if order(record) < last]
+        first = list(islice(filter(is_visible, sorted([*first, *found], key=order)), MAX_OBJECTS + 1))
         yield
     return first[:MAX_OBJECTS], len(first) > MAX_OBJECTS
 
@@ -206,7 +205,7 @@ def _named_parts(context: str, record: Any) -> Iterator[tuple[str, Match]]:
     elif context == "node_pools":
         yield context, Match(record.name, (record.name,))
     else:
-        yield context, Match(KINDS[context].name(record))
+        yield context, Match(getattr(record, KINDS[context].name))
 
 
 def _job_parts(job: Job) -> Iterator[tuple[str, Match]]:

@@ -49,6 +49,12 @@ def id_digits(prefix: str) -> str:
     return digits
 
 
+def id_start(prefix: str) -> str:
+    """The prefix as IDs spell it: in lower case, and with their hyphens. Raises: BadPrefix."""
+    digits = id_digits(prefix)
+    return "-".join([digits[start:end] for start, end in pairwise(GROUPS) if digits[start:]])
+
+
 def even_prefix(prefix: str) -> str:
     """The prefix truncated to whole bytes; hyphens do not count."""
     return prefix[: len(prefix) - (len(prefix) - prefix.count("-")) % 2]
@@ -59,8 +65,7 @@ def find_by_prefix(view: Snapshot, table: str, prefix: str, namespace: str = "*"
 
     Raises: BadPrefix.
     """
-    digits = id_digits(prefix)
-    beginning = "-".join([digits[start:end] for start, end in pairwise(GROUPS) if digits[start:]])
+    beginning = id_start(prefix)
     found = [record for record in LOOKUPS[table](view) if record.id.startswith(beginning)]
     if table != "nodes" and namespace != "*":
         found = [record for record in found if record.namespace == namespace]
