@@ -71,7 +71,9 @@ class Pattern:
 
     def search(self, text: str) -> bool:
         """Whether the pattern matches anywhere in the text."""
-        return next(self._matches(_encode(text)), None) is not None
+        data = _encode(text)
+        self._check_work(data)
+        return self._compiled.search(data) is not None
 
     def spans(self, text: str) -> Iterator[tuple[int, int]]:
         """The start and end of each match, in characters."""
@@ -93,10 +95,13 @@ class Pattern:
             copied = match.end()
         return "".join(parts) + _decode(data[copied:])
 
-    def _matches(self, data: bytes) -> Iterator[Any]:
-        """As in Go, an empty match directly after another match is skipped."""
+    def _check_work(self, data: bytes) -> None:
         if self._compiled.programsize * len(data) > MAX_WORK:
             raise TooExpensive
+
+    def _matches(self, data: bytes) -> Iterator[Any]:
+        """As in Go, an empty match directly after another match is skipped."""
+        self._check_work(data)
         at, last_end, deadline = 0, -1, time.thread_time() + MAX_SECONDS
         while at <= len(data) and (match := self._compiled.search(data, at)) is not None:
             start, at = match.span()

@@ -100,7 +100,10 @@ class _Evaluation:
         if isinstance(expression, Match):
             return self._match(expression, names)
         if isinstance(expression, Both):
-            return (any if expression.either else all)(self.holds(term, names) for term in expression.terms)
+            for term in expression.terms:
+                if self.holds(term, names) == expression.either:
+                    return expression.either
+            return not expression.either
         if isinstance(expression, Not):
             return not self.holds(expression.inner, names)
         return self._each(expression, names)
@@ -131,6 +134,8 @@ class _Evaluation:
             return match.negated == (match.operator not in ("empty", "nil"))
         if match.operator == "matches":
             return self._matches(match.value, value, name) != match.negated
+        if match.operator == "equal" and type(value) is str and len(match.value) < CHARACTERS_PER_STEP:
+            return (value == match.value) != match.negated
         weight = 1 + len(match.value) // CHARACTERS_PER_STEP
         if match.operator == "in" and isinstance(value, str | tuple | list):
             weight *= 1 + len(value) // (CHARACTERS_PER_STEP if isinstance(value, str) else 1)
@@ -164,21 +169,18 @@ def _find(selector: Selector, record: Any, names: Mapping[str, object]) -> tuple
     for at, part in enumerate(path):
         if at == 0 and part in names:
             value = names[part]
-            continue
-        if isinstance(value, Mapping):
-            if part in value:
-                value = value[part]
-                continue
-            if at == len(path) - 1 and at > 0:
-                raise _Absent
-            raise _lost(f'{_shown(path)}: part {at}, "{part}", does not exist')
-        if isinstance(value, tuple | list):
-            value = _item(value, path, at)
-        elif isinstance(value, msgspec.Struct | Document):
-            fields = _fields(type(value))
+        elif fields := _fields(type(value)):
             if part not in fields:
                 raise _lost(f'{_shown(path)}: part {at}, "{part}", does not exist')
             value = _field(value, part, fields[part])
+        elif isinstance(value, Mapping):
+            if part not in value and at == len(path) - 1 and at > 0:
+                raise _Absent
+            if part not in value:
+                raise _lost(f'{_shown(path)}: part {at}, "{part}", does not exist')
+            value = value[part]
+        elif isinstance(value, tuple | list):
+            value = _item(value, path, at)
         else:
             raise _lost(f"{_shown(path)}: part {at} selects from a value without fields ({_kind(value, path[at - 1])})")
     return value, path[-1] if path else ""
@@ -203,10 +205,11 @@ def _item(value: tuple[Any, ...] | list[Any], path: tuple[str, ...], at: int) ->
 
 @cache
 def _fields(kind: type) -> Mapping[str, str]:
-    """Attributes of a record by their JSON names."""
+    """Attributes of a record by their JSON names; empty for any other type."""
     if issubclass(kind, Document):
         return {str(field.alias): name for name, field in kind.model_fields.items()}
-    assert issubclass(kind, msgspec.Struct), "a record is a struct or a document"
+    if not issubclass(kind, msgspec.Struct):
+        return {}
     named = {field.encode_name: field.name for field in msgspec.structs.fields(kind)}
     return {**named, "DrainSpec": ""} if kind is DrainStrategy else named
 
