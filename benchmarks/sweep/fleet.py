@@ -52,6 +52,8 @@ READS: Final[dict[str, tuple[str, dict[str, str]]]] = {
     "metrics": ("metrics", {}),
 }
 SEARCHES: Final = {"prefix": ("search", {"Prefix": "don"}), "fuzzy": ("search/fuzzy", {"Text": "none"})}
+RAFT_ON_RAY: Final = "each message of Raft, and each forwarded write, is a Ray call with TLS; Nomad has no TLS"
+TASK_STATES: Final = "orch's fake nodes report task states and events, which the list has; Nomad's report none"
 INSTANT: Final = {"Driver": "mock_driver", "Config": {"run_for": "1ms"}}
 
 
@@ -161,9 +163,10 @@ def _reads(bench: Bench, both: tuple[System, System], size: str, count: int) -> 
         ours, theirs = partial(run, f"orch {words}", both[0]), partial(run, "$CLI job status", both[1])
         yield Row(f"orch {words}", size, ours, "Nomad job status", theirs)
     for name, (path, parameters) in READS.items():
-        yield beside(both, f"HTTP {name}", size, partial(get, path, parameters))
+        extra = TASK_STATES if name == "allocations" else ""
+        yield beside(both, f"HTTP {name}", size, partial(get, path, parameters), warms_up=True, extra_work=extra)
     for name, (path, body) in SEARCHES.items():
-        yield beside(both, f"HTTP {name} search", size, partial(put, path, body | {"Context": "all"}))
+        yield beside(both, f"HTTP {name} search", size, partial(put, path, body | {"Context": "all"}), warms_up=True)
     change = {"Job": shell_job("wide", "sleep 1", count=count), "Diff": True}
     yield beside(both, "HTTP plan of one change", size, partial(put, "job/wide/plan", change))
     yield beside(both, f"HTTP job, with a token of {POLICIES} policies", size, as_member, per=requests)
@@ -212,6 +215,7 @@ def hosts(bench: Bench) -> Iterator[Row]:
         for port in bench.stack.enter_context(up)
     ]
     system, gang = with_nodes(servers[0], HOSTS), f"orch run -nodes {HOSTS}"
+    yield from _replicated_writes(bench, servers)  # first, because the servers go on copying the other rows' data
     single = bench.command(system, "orch run true")
     yield Row("a gang", f"{HOSTS} hosts", bench.command(system, f"{gang} true"), "orch run", single, warms_up=True)
     source, copies = bench.directory(), bench.directory()
@@ -227,7 +231,6 @@ def hosts(bench: Bench) -> Iterator[Row]:
         yield Row(
             "a gang's new input", size, ours, "rclone copy", theirs, before=put, needs=("rclone",), extra_work=REMOTE
         )
-    yield from _replicated_writes(bench, servers)
 
 
 def _replicated_writes(bench: Bench, servers: list[System]) -> Iterator[Row]:
@@ -250,6 +253,5 @@ def _replicated_writes(bench: Bench, servers: list[System]) -> Iterator[Row]:
         "HTTP job register": lambda system: submit(system, shell_job(f"empty-{time.time_ns()}", count=0)),
     }.items():
         sides = partial(write, action, servers), "Nomad", partial(write, action, peers)
-        yield Row(
-            name, f"{HOSTS} servers", *sides, per=HOSTS * rounds, before=start_nomad, warms_up=True, needs=("nomad",)
-        )
+        row = Row(name, f"{HOSTS} servers", *sides, per=HOSTS * rounds, before=start_nomad, warms_up=True)
+        yield row._replace(needs=("nomad",), extra_work=RAFT_ON_RAY)

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import datetime
 from collections.abc import Callable, Mapping
+from functools import cache
+from operator import attrgetter
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -145,14 +147,20 @@ FORMS: Final[Mapping[tuple[type, str], Form]] = {
 
 
 class _Field(NamedTuple):
-    attribute: str
     name: str
     form: Form | None
     is_omitted: bool
     is_kept: bool
 
 
-_plans: dict[type, tuple[_Field, ...]] = {}
+class _Plan(NamedTuple):
+    """How to show the records of one type. All fields but the `special` ones are shown as they are."""
+
+    names: tuple[str, ...]
+    values_of: Callable[[Any], tuple[Any, ...]]
+    special: tuple[_Field, ...]
+
+
 _PLAIN: Final = frozenset((str, int, float, bool, type(None)))
 
 
@@ -185,9 +193,10 @@ def shallow(record: msgspec.Struct, part: Callable[[str, Any], Any]) -> dict[str
 
 
 def _record(record: msgspec.Struct, part: Callable[[str, Any], Any] | None = None) -> dict[str, Any]:
-    shown: dict[str, Any] = {}
-    for attribute, name, form, is_omitted, is_kept in _plan(type(record)):
-        value = getattr(record, attribute)
+    names, values_of, special = _plan(type(record))
+    shown = dict(zip(names, values_of(record), strict=False))
+    for name, form, is_omitted, is_kept in special:
+        value = shown[name]
         if form is not None:
             value = form(value)
         elif type(value) not in _PLAIN:
@@ -199,22 +208,20 @@ def _record(record: msgspec.Struct, part: Callable[[str, Any], Any] | None = Non
                 value = {} if is_kept else None
         if value or not is_omitted:
             shown[name] = value
+        else:
+            del shown[name]
     return shown
 
 
-def _plan(kind: type) -> tuple[_Field, ...]:
-    plan = _plans.get(kind)
-    if plan is None:
-        omitted, hidden = OMITTED.get(kind, frozenset()), HIDDEN.get(kind, frozenset())
-        plan = _plans[kind] = tuple(
-            _Field(
-                field.name,
-                field.encode_name,
-                FORMS.get((kind, field.encode_name)),
-                field.encode_name in omitted,
-                (kind, field.encode_name) in KEPT_MAPS,
-            )
-            for field in msgspec.structs.fields(kind)
-            if field.encode_name not in hidden
-        )
-    return plan
+@cache
+def _plan(kind: type) -> _Plan:
+    omitted, hidden = OMITTED.get(kind, frozenset()), HIDDEN.get(kind, frozenset())
+    fields = {field.encode_name: field for field in msgspec.structs.fields(kind) if field.encode_name not in hidden}
+    special = tuple(
+        _Field(name, FORMS.get((kind, name)), name in omitted, (kind, name) in KEPT_MAPS)
+        for name, field in fields.items()
+        if field.type not in (str, int, float, bool) or name in omitted or (kind, name) in FORMS
+    )
+    # With fewer than two names, `attrgetter` would give no tuple. The values beyond the names are ignored.
+    attributes = (*(field.name for field in fields.values()), "__class__", "__class__")
+    return _Plan(tuple(fields), attrgetter(*attributes), special)
