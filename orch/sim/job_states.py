@@ -55,7 +55,7 @@ class JobStates:
         self._started: dict[int, Job] = {}
         """Each job's last version that was not stopped, by the job's create index."""
         self._queued: dict[int, int] = {}
-        """By create index, the version of each job that was last shown as queued."""
+        """By create index, the version of each job that was last shown as queued, while nothing of it ran."""
 
     def check(self, events: Sequence[Event], state: Snapshot, *, now: int) -> None:
         """Check each job that the command has touched. Raises: Violation."""
@@ -80,12 +80,12 @@ class JobStates:
         self.seen.add((job.type, shown.state))
         if shown.state not in expected:
             problem = f"should be {' or '.join(sorted(expected))}"
-        elif shown.state is State.SUCCEEDED and self._queued.get(job.create_index) == job.version and _count(job):
+        elif self._queued.get(job.create_index) == job.version and _count(job) and shown.state in _own_ends(job):
             problem = "was queued just before, with nothing left to run"
         else:
             problem = _contradiction(shown, job, allocs)
         self._queued.pop(job.create_index, None)
-        if shown.state is State.QUEUED:
+        if shown.state is State.QUEUED and allocs and all(alloc.is_client_terminal for alloc in allocs):
             self._queued[job.create_index] = job.version
         if problem:
             listed = [
@@ -163,6 +163,11 @@ def _after_forgotten_workers(job: Job, state: Snapshot) -> set[State]:
     return {State.STOPPED} if has_items(job) and not any(map(_count, versions)) else set()
 
 
+def _own_ends(job: Job) -> set[State]:
+    """The ends that only the job's allocations can bring about. A sysbatch job also fails if no node takes its work."""
+    return {State.SUCCEEDED, State.FAILED} if job.type == BATCH else {State.SUCCEEDED}
+
+
 def _belongs_to(alloc: Allocation, job: Job) -> bool:
     return alloc.job_create_index == job.create_index
 
@@ -205,7 +210,7 @@ def _unfinished(job: Job, allocs: Sequence[Allocation], state: Snapshot) -> set[
         return {State.SLEEPING, State.FAILED} if _has_failed_deployment(job, state) else {State.SLEEPING}
     if not _count(job):
         return {State.SCALED_TO_ZERO}
-    if not live and not is_short and _may_be_over(job, allocs, state):
+    if not live and _may_be_over(job, allocs, state, is_short=is_short):
         return {State.DEGRADED if _has_problem(job, allocs) else State.RUNNING}
     if _has_problem(job, allocs) or (is_short and RUNNING in statuses and job.type in (SERVICE, SYSTEM)):
         if live:
@@ -220,7 +225,7 @@ def _unfinished(job: Job, allocs: Sequence[Allocation], state: Snapshot) -> set[
     return loops | (_rollout(job, state) or {State.RUNNING if RUNNING in statuses else State.STARTING})
 
 
-def _may_be_over(job: Job, allocs: Sequence[Allocation], state: Snapshot) -> bool:
+def _may_be_over(job: Job, allocs: Sequence[Allocation], state: Snapshot, *, is_short: bool) -> bool:
     """Whether nobody has taken a node from the last attempts of batch work, and no further attempt is planned."""
     own = sorted((alloc for alloc in allocs if alloc.job_version == job.version), key=lambda alloc: alloc.create_index)
     if job.type not in (BATCH, SYSBATCH) or not own:
@@ -232,7 +237,7 @@ def _may_be_over(job: Job, allocs: Sequence[Allocation], state: Snapshot) -> boo
     ends = {_slot(alloc, job): alloc.termination_reason for alloc in own}
     ends |= {_slot(alloc, job): "success" for alloc in own if alloc.termination_reason == "success"}
     planned = [one for one in state.evals_by_job(job.namespace, job.id) if one.status in ("pending", "blocked")]
-    is_planned = any(one.status == "blocked" or one.wait_until for one in planned)
+    is_planned = is_short or any(one.status == "blocked" or one.wait_until for one in planned)
     return not is_planned and set(ends.values()) <= _LAST_ENDS
 
 

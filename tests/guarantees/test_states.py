@@ -15,6 +15,7 @@ MUTANTS = (
     Mutant("workers decide an array's outcome", outcome, "have_all_items_ended", always(False)),
     Mutant("an outcome ignores failed allocations", outcome, "_failed", always([])),
     Mutant("a job without allocations runs", condition, "_state_in_queue", always(State.RUNNING)),
+    Mutant("work that has ended is queued", condition, "_is_ending", always(False)),
     Mutant("a failure has no cause", condition, "cause_of_outcome", always("")),
 )
 BATCH_SEEDS = [seed for seed in range(20 * len(KINDS)) if list(KINDS.values())[seed % len(KINDS)].kind == "batch"]

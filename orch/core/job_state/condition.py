@@ -12,7 +12,14 @@ from orch.core.job_state.releases import release_state
 from orch.core.job_state.tally import Tally, is_sleeping
 from orch.core.scheduling.explanation.parent_holds import held_by_parents
 from orch.core.state.snapshot import Snapshot
-from orch.core.state.workloads.outcome import Outcome, cause_of_outcome, held_allocs, shown_outcome, standing_allocs
+from orch.core.state.workloads.outcome import (
+    Outcome,
+    allocs_of_run,
+    cause_of_outcome,
+    held_allocs,
+    shown_outcome,
+    standing_allocs,
+)
 from orch.core.state.workloads.workers import have_all_items_ended
 from orch.model.allocs.alloc import PENDING, RUNNING, UNKNOWN, Allocation
 from orch.model.allocs.termination import Reason, reason_of
@@ -111,7 +118,7 @@ def _state_of_work(view: Snapshot, found: Condition) -> State:
     if counts[allocs.CRASH_LOOP]:
         return State.CRASH_LOOP
     is_alive = any(counts[status] for status in _ALIVE)
-    if not is_alive and not found.unplaced and _is_ending(view, job):
+    if not is_alive and _is_ending(view, found):
         return State.DEGRADED if tally.broken else State.RUNNING
     if tally.broken or tally.stalled or (found.missing and counts[RUNNING]):
         if is_alive:
@@ -135,13 +142,14 @@ def _state_of_work(view: Snapshot, found: Condition) -> State:
     return _state_in_queue(view, job)  # a system job without a node, or a gang between two attempts
 
 
-def _is_ending(view: Snapshot, job: Job) -> bool:
+def _is_ending(view: Snapshot, found: Condition) -> bool:
     """Whether batch work has ended by itself, and no scheduler has asked for more yet."""
+    job = found.job
     if job.type not in (BATCH, SYSBATCH):
         return False
-    slots = standing_allocs(view, job)
-    if has_items(job) and have_all_items_ended(slots):
+    if has_items(job) and have_all_items_ended(allocs_of_run(view, job)):
         return True
+    slots = [] if found.unplaced else standing_allocs(view, job)
     if not slots or any(reason_of(alloc) not in _OWN_ENDS for alloc in slots):
         return False
     return not any(map(_is_for_later, view.evals_by_job(job.namespace, job.id)))

@@ -66,7 +66,7 @@ def job_outcome(view: Snapshot, job: Job) -> Outcome:
     wanted = view.rule(last_started_version)(job, view)
     if job.status == DEAD and has_items(job) and view.rule(was_scaled_to_zero)(view, wanted):
         return Outcome(status=STOPPED, reason=Reason.STOPPED, message="the job was scaled to 0 workers", exit_code=1)
-    if job.status == DEAD and has_items(job) and have_all_items_ended(workers := _allocs_of_run(view, job)):
+    if job.status == DEAD and has_items(job) and have_all_items_ended(workers := allocs_of_run(view, job)):
         return _outcome_after_items(job, workers)
     slots = standing_allocs(view, job)
     missing = _missing(view, wanted, len(slots)) and not (slots and view.rule(may_leave_slots_empty)(job))
@@ -99,7 +99,7 @@ def _failure(failed: Sequence[AllocFailure], *, is_final: bool) -> Outcome:
 
 def held_allocs(view: Snapshot, job: Job) -> list[Allocation]:
     """The last attempt of the job's latest run, if that attempt has failed into a hold. The hold may be over."""
-    return held_attempt(job, _allocs_of_run(view, job)) if keep_on_failure(job) else []
+    return held_attempt(job, allocs_of_run(view, job)) if keep_on_failure(job) else []
 
 
 def _outcome_after_items(job: Job, workers: Sequence[Allocation]) -> Outcome:
@@ -123,7 +123,7 @@ def shown_outcome(view: Snapshot, job: Job) -> Outcome:
     outcome = job_outcome(view, job)
     if outcome.status == STOPPED and not job.stop:
         ended = _ended_version_with_workers(view, job)
-        if ended is not None and failure_after_items(_allocs_of_run(view, ended)):
+        if ended is not None and failure_after_items(allocs_of_run(view, ended)):
             return job_outcome(view, ended)
     return outcome
 
@@ -173,7 +173,7 @@ def _ended_version_with_workers(view: Snapshot, job: Job) -> Job | None:
 
 def standing_allocs(view: Snapshot, job: Job) -> list[Allocation]:
     """The allocations by which the job's latest run is judged."""
-    allocs = _allocs_of_run(view, job)
+    allocs = allocs_of_run(view, job)
     if not has_items(job):
         return _slots(job, allocs)
     return view.rule(without_surplus_workers)(_slots(job, view.rule(without_relieved_workers)(allocs)), job)
@@ -197,7 +197,7 @@ def _has_left_surplus_slot(worker: Allocation, job: Job) -> bool:
     return worker.index >= count_of(job, worker.task_group)
 
 
-def _allocs_of_run(view: Snapshot, job: Job) -> Sequence[Allocation]:
+def allocs_of_run(view: Snapshot, job: Job) -> Sequence[Allocation]:
     """The allocations of the newest version that was meant to run: stopping a job makes a version too."""
     version = job.version
     if job.stop:

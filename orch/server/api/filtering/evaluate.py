@@ -169,7 +169,7 @@ def _find(selector: Selector, record: Any, names: Mapping[str, object]) -> tuple
     for at, part in enumerate(path):
         if at == 0 and part in names:
             value = names[part]
-        elif fields := _fields(type(value)):
+        elif fields := _fields(value.__class__):
             if part not in fields:
                 raise _lost(f'{_shown(path)}: part {at}, "{part}", does not exist')
             value = _field(value, part, fields[part])
