@@ -7,16 +7,16 @@ import logging
 import socket
 import threading
 from collections.abc import Awaitable, Callable
-from contextlib import closing, suppress
+from contextlib import closing
 from functools import cache
 from typing import Final
 
 from orch.common.platform.event_loop import new_loop
+from orch.task.proxy_access import join
 
 log: Final = logging.getLogger("orch.runtime")
 
 Connect = Callable[[], Awaitable[tuple[asyncio.StreamReader, asyncio.StreamWriter]]]
-CHUNK: Final = 64 * 1024
 MAX_CONNECTIONS: Final = 128
 """Connections of one socket. The limit keeps a task from using up the node agent's file descriptors."""
 
@@ -46,8 +46,7 @@ async def _serve(listener: socket.socket, connect: Connect) -> None:
         clients.add(writer)
         try:
             if len(clients) <= MAX_CONNECTIONS:
-                from_consul, to_consul = await connect()
-                await asyncio.gather(_copy(reader, to_consul), _copy(from_consul, writer))
+                await join((reader, writer), await connect())
         except OSError as error:  # the client sees a closed connection, and retries
             log.debug("cannot forward a connection to Consul: %s", error)
         finally:
@@ -60,11 +59,3 @@ async def _serve(listener: socket.socket, connect: Connect) -> None:
         finally:
             for client in tuple(clients):
                 client.close()
-
-
-async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Closing the writer ends the other direction too."""
-    with closing(writer), suppress(OSError):
-        while data := await reader.read(CHUNK):
-            writer.write(data)
-            await writer.drain()
