@@ -9,7 +9,6 @@ from __future__ import annotations
 import hmac
 import http.client
 import os
-import socket
 import sys
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
@@ -18,11 +17,11 @@ from typing import Final, NamedTuple
 
 from orch.common import owner
 from orch.common.platform import LINUX
+from orch.common.platform.tcp_listeners import covering, listeners_on
 from orch.sdk.client.base import TOO_MANY_REQUESTS, error_of
 from orch.sdk.client.contexts import Contexts
 
 PROOF_BYTES: Final = 4096
-_LISTENING: Final = "0A"
 _BUSY: Final = (TOO_MANY_REQUESTS, 503)
 
 
@@ -85,20 +84,5 @@ def _is_trusted(address: str, port: int, holder: int) -> bool:
 
 def listening_accounts(address: str, port: int) -> Iterator[int]:
     """The user IDs of the sockets that accept TCP connections to this address. Linux only. Raises: OSError."""
-    is_v6 = ":" in address
-    packed = socket.inet_pton(socket.AF_INET6 if is_v6 else socket.AF_INET, address.partition("%")[0])
-    forms = {packed, bytes(16)} if is_v6 else {packed, bytes(4), bytes(10) + b"\xff\xff" + packed, bytes(16)}
-    wanted = {f"{_as_listed(form)}:{port:04X}" for form in forms}
-    for name in ("tcp", "tcp6"):
-        with suppress(FileNotFoundError), Path("/proc/net", name).open("rb") as table:
-            next(table)
-            for line in table:
-                fields = line.decode().split()
-                if fields[3] != _LISTENING:  # the kernel lists all listeners first
-                    break
-                if fields[1] in wanted:
-                    yield int(fields[7])
-
-
-def _as_listed(packed: bytes) -> str:
-    return "".join(f"{int.from_bytes(packed[at : at + 4], sys.byteorder):08X}" for at in range(0, len(packed), 4))
+    bound = covering(address.partition("%")[0].removeprefix("::ffff:"))
+    return (listener.uid for listener in listeners_on(port) if listener.address in bound)

@@ -2,9 +2,11 @@
 
 import os
 import socket
+import struct
 
 import pytest
 
+from orch.common.platform import tcp_listeners
 from orch.node.networking import listeners
 from orch.node.processes.task_processes import TaskProcesses
 
@@ -15,9 +17,9 @@ def test_only_the_listener_of_a_port_is_found(monkeypatch, address, has_sock_dia
     if ":" in address and not socket.has_dualstack_ipv6():
         pytest.skip("this host lacks IPv6")
     if has_sock_diag:
-        monkeypatch.delattr(listeners, "_read_tables")
+        monkeypatch.delattr(tcp_listeners, "_read_tables")
     else:
-        monkeypatch.setattr(listeners, "REQUEST", listeners.struct.Struct("=BBI2s"))  # the kernel rejects this size
+        monkeypatch.setattr(tcp_listeners, "REQUEST", struct.Struct("=BBI2s"))  # the kernel rejects this size
     reached = address.replace("0.0.0.0", "127.0.0.1")
     with (
         socket.create_server((address, 0), family=socket.AF_INET6 if ":" in address else socket.AF_INET) as server,
@@ -25,7 +27,9 @@ def test_only_the_listener_of_a_port_is_found(monkeypatch, address, has_sock_dia
         socket.create_connection((reached, server.getsockname()[1])),
     ):
         port = server.getsockname()[1]
-        assert listeners._listeners(port) == [(address, os.geteuid(), f"socket:[{os.fstat(server.fileno()).st_ino}]")]
+        assert tcp_listeners.listeners_on(port) == [
+            (address, os.geteuid(), f"socket:[{os.fstat(server.fileno()).st_ino}]")
+        ]
         assert listeners.owns_listener([TaskProcesses("t", os.getpid())], reached, port)
         assert not listeners.owns_listener([], reached, port)
-    assert listeners._listeners(port) == []
+    assert tcp_listeners.listeners_on(port) == []
