@@ -17,8 +17,8 @@ from orch.common.platform import terminal
 from orch.model.errors import OrchError
 from orch.sdk.client.request import at
 
-CHUNK = 32 * 1024
-"""Bytes of input per message. In base64 a message must fit into a 64 KiB frame between actors."""
+CHUNK = 512 << 10
+"""The most bytes of input in one message."""
 ESCAPE = option(
     "e",
     "Escape character: typed at the start of a line and followed by a dot, it disconnects. `none` disables it.",
@@ -87,7 +87,7 @@ def _pass_on(socket: WebSocket, escape: bytes, over: threading.Event, is_raw: bo
                 socket.hang_up()
                 return
             last = data
-            socket.send({"stdin": {"data": base64.b64encode(data).decode()}})
+            socket.send_input(data)
         if is_raw:  # in raw mode Ctrl-D is forwarded, so EOF means that the terminal was closed
             socket.hang_up()
         else:

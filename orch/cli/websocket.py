@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import binascii
 import json
 import socket
 from collections.abc import Iterator, Mapping
@@ -17,6 +18,21 @@ from orch.sdk.client.sync_client import Client, error_of
 
 NORMAL_CLOSE: Final = (b"", (1000).to_bytes(2), (1001).to_bytes(2))
 """Status codes of a close frame that do not signal an error."""
+BULK_BYTES: Final = 16 << 10
+
+
+class _BulkFrame(websocket.ABNF):
+    """A frame whose mask is zero, because websocket-client takes longer to apply a mask than all else takes.
+
+    A mask keeps a payload from looking like an HTTP request to a proxy, which base64 without a line end cannot.
+    """
+
+    def format(self) -> bytes:
+        self.mask_value = 0
+        unmasked = memoryview(super().format())
+        header = bytearray(unmasked[: -len(self.data)])
+        header[1] |= 0x80
+        return b"".join((header, bytes(4), unmasked[len(header) :]))
 
 
 class WebSocket:
@@ -58,6 +74,13 @@ class WebSocket:
         """Send one message. If the connection is lost, `messages` reports that."""
         with suppress(OSError, websocket.WebSocketException):
             self._socket.send(json.dumps(message))
+
+    def send_input(self, data: bytes | bytearray) -> None:
+        """Send bytes for the command's standard input, as `send` does."""
+        message = b'{"stdin":{"data":"%b"}}' % binascii.b2a_base64(data, newline=False)
+        kind = _BulkFrame if len(data) >= BULK_BYTES else websocket.ABNF
+        with suppress(OSError, websocket.WebSocketException):
+            self._socket.send_frame(kind(fin=1, opcode=websocket.ABNF.OPCODE_TEXT, data=message))
 
     def messages(self) -> Iterator[dict[str, Any]]:
         """The server's messages, until the server closes the connection.

@@ -21,6 +21,6 @@ Likewise, a run whose packages are in the node's cache imports nothing that only
 `entering.py` records that environment, `enter.py` starts further commands there, and `receiving.py` takes files.
 `layout.py` keeps orch's files apart from the program's, and `left_out.py` says which of the program's are no results.
 `exception_report.py` tells the node what has ended the run's Python.
-`proxy_access.py` leads downloads through the proxy of the host.
+`pipes.py` moves bulk bytes through pipes. `proxy_access.py` leads downloads through the proxy of the host.
 `user_text.py` is here because tasks read requirements files. All of orch decodes users' files with it.
 """

@@ -1,22 +1,47 @@
-"""The error that a command reports when its WebSocket connection breaks."""
+"""What a command sends over its WebSocket, and the error that it reports when the connection breaks."""
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import hashlib
+import os
 import socket
 import struct
 import threading
+from contextlib import closing
 
 import pytest
+from aiohttp import web
+from aiohttp.test_utils import RawTestServer
 
-from orch.cli.websocket import WebSocket
+from orch.cli.websocket import BULK_BYTES, WebSocket
 from orch.model.errors import SystemFailure
 from orch.sdk.client.sync_client import Client
 
 ACCEPTED = b"HTTP/1.1 101 OK\r\nUpgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Accept: %s\r\n\r\n"
 LINGER = struct.pack("ii", 1, 0)
 """Makes `close` send a TCP reset, as when a host or a proxy drops a connection."""
+
+
+async def test_input_of_any_size_arrives() -> None:
+    sent = [os.urandom(size) for size in (1, BULK_BYTES - 1, BULK_BYTES, 1 << 20)]
+
+    async def echo(request: web.BaseRequest) -> web.StreamResponse:
+        connection = web.WebSocketResponse()
+        await connection.prepare(request)
+        async for message in connection:
+            await connection.send_str(message.data)
+        return connection
+
+    def exchange(port: int | None) -> None:
+        with closing(WebSocket(Client(f"http://127.0.0.1:{port}", token="t"), "/exec")) as client:
+            for data in sent:
+                client.send_input(data)
+                assert next(client.messages()) == {"stdin": {"data": base64.b64encode(data).decode()}}
+
+    async with RawTestServer(echo) as server:
+        await asyncio.to_thread(exchange, server.port)
 
 
 @pytest.mark.parametrize("is_reset", [False, True])

@@ -191,13 +191,10 @@ class _Receiver:
                 return
             pending += message
             while len(pending) > CHUNK:
-                self._send(pending[:CHUNK])
+                self._socket.send_input(pending[:CHUNK])
                 del pending[:CHUNK]
-        self._send(pending)
+        self._socket.send_input(pending)
         self._reply()
-
-    def _send(self, data: bytearray) -> None:
-        self._socket.send({"stdin": {"data": base64.b64encode(data).decode()}})
 
     def close(self) -> None:
         self._is_closed = True

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from base64 import b64decode, b64encode
+from base64 import b64decode
 from collections.abc import Iterator
 from typing import Final, final
 
@@ -28,7 +28,7 @@ class TerminalSession:
         self._socket = WebSocket(client, where, task=TASK, command=json.dumps(command))
 
     def send(self, kind: Kind, body: bytes = b"") -> None:
-        self._socket.send({"stdin": {"data": b64encode(frame(kind, body)).decode()}})
+        self._socket.send_input(frame(kind, body))
 
     def send_keys(self, keys: bytes) -> None:
         for start in range(0, len(keys), KEYS_PER_FRAME):

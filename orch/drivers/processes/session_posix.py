@@ -19,10 +19,11 @@ from orch.node.processes.executor import Supervisors
 from orch.node.processes.run_directory import exit_result
 from orch.node.supervisor import wire
 from orch.node.supervisor.messages import Command
+from orch.task.pipes import read_widening, write_all
 
 assert sys.platform != "win32"
 
-READ_SIZE: Final = 64 * 1024
+READ_SIZE: Final = 256 << 10
 
 
 @final
@@ -54,10 +55,8 @@ class SupervisedSession:
         self._killed, self._killer = socket.socketpair()
 
     def write(self, data: bytes) -> None:
-        view = memoryview(data)
         with contextlib.suppress(BrokenPipeError):
-            while view:
-                view = view[os.write(self._input, view) :]
+            write_all(self._input, data)
 
     def close_input(self) -> None:
         if self._tty:
@@ -115,6 +114,6 @@ class SupervisedSession:
 
 def _read(handle: int) -> bytes:
     try:
-        return os.read(handle, READ_SIZE)
+        return read_widening(handle, READ_SIZE)
     except OSError:  # the terminal's last user has exited
         return b""

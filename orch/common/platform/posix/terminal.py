@@ -15,6 +15,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Any, Final, TextIO, final
 
+from orch.task.pipes import read_widening
+
 assert sys.platform != "win32"
 
 POLL_SECONDS: Final = 0.2
@@ -31,7 +33,7 @@ def enable_sequences() -> None:
 
 def read_input(size: int) -> bytes:
     """Up to `size` bytes of standard input; empty at its end."""
-    return os.read(sys.stdin.fileno(), size)
+    return read_widening(sys.stdin.fileno(), size)
 
 
 @contextmanager
