@@ -1,17 +1,18 @@
 """Spares the calls of a kept worker a new survey of a directory in which nothing has changed.
 
-A survey lasts while the stamps of its files, its directories and git's rules do. Each call looks at all stamps,
-because inotify misses a write through a memory map or through another hard link.
+A survey lasts while the stamps of its files, its directories and git's rules do. In a large tree on Linux, a call
+skips the files that nobody has opened since (`common/platform/linux/untouched_files.py`).
 """
 
 from __future__ import annotations
 
 import os
+import sys
 import threading
 import time
 from collections.abc import Callable, Hashable, Iterable, Iterator
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, final
 
 from orch.sdk.launch.uploads.git_state import checkout_of, git_text
 from orch.sdk.launch.uploads.ignored import IGNORE_FILE
@@ -19,16 +20,37 @@ from orch.sdk.launch.uploads.project_files import Stamp, Tree, stamp_of
 from orch.sdk.launch.uploads.upload_index import is_settled
 
 MAX_KEPT: Final = 64
+WATCHED_FILES: Final = 500
+"""Fewer files are not worth a user's limited watches."""
+WATCHED_AT_CHECK: Final = 5
+"""The watches cost about as much as this many checks, so a tree that changes often gets none."""
 
 Stamps = dict[str, Stamp | None]
 """By path. None stands for a path that does not exist."""
 
 
-class _Kept(NamedTuple):
-    """What was derived from a tree, with the stamps that show whether it still holds."""
+@final
+class _Kept:
+    """What was derived from a tree, with the stamps that show whether it still holds.
 
-    value: Any
-    stamps: Stamps
+    A directory of `others` has each of the `files`, so its stamp shows when that path leads to another file.
+    """
+
+    def __init__(self, value: Any, files: Stamps, others: Stamps) -> None:
+        self.value = value
+        self._files = files
+        self._others = others
+        self._checks = 0
+        self._touched: Callable[[], Iterable[str]] = files.keys
+
+    def holds(self) -> bool:
+        files = self._files
+        self._checks += 1
+        if sys.platform == "linux" and self._checks == WATCHED_AT_CHECK and len(files) >= WATCHED_FILES:
+            from orch.common.platform.linux.untouched_files import UntouchedFiles
+
+            self._touched = UntouchedFiles(files, lambda path, status: stamp_of(status) == files[path]).touched
+        return _are_current(self._others, self._others) and _are_current(files, self._touched())
 
 
 _kept: Final[dict[Hashable, _Kept]] = {}
@@ -44,7 +66,7 @@ def from_survey[T](key: Hashable, survey: Callable[[], Tree], derive: Callable[[
     with _lock:
         kept = _kept.get(key)
         if kept is not None:
-            if _are_current(kept.stamps):
+            if kept.holds():
                 _kept[key] = _kept.pop(key)
                 value: T = kept.value
                 return value
@@ -67,7 +89,11 @@ def _keep(value: Any, tree: Tree, begun: int) -> _Kept | None:
     if None in files.values() or not _are_settled(stamps.values(), begun):
         return None
     rules = _stamps(_git_rules(tree.root, directories))
-    return _Kept(value, stamps | rules) if _are_settled(rules.values(), begun) else None
+    if not _are_settled(rules.values(), begun):
+        return None
+    parents = set(directories)
+    inner = {path: stamp for path, stamp in files.items() if path.rpartition("/")[0] in parents}
+    return _Kept(value, inner, {path: stamp for path, stamp in stamps.items() if path not in inner} | rules)
 
 
 def _status(path: str) -> os.stat_result | None:
@@ -87,8 +113,8 @@ def _stamps(paths: Iterable[str]) -> Stamps:
     return {path: _stamp(path) for path in paths}
 
 
-def _are_current(stamps: Stamps) -> bool:
-    return all(_stamp(path) == stamp for path, stamp in stamps.items())
+def _are_current(stamps: Stamps, paths: Iterable[str]) -> bool:
+    return all(_stamp(path) == stamps[path] for path in paths)
 
 
 def _are_settled(stamps: Iterable[Stamp | None], now: int) -> bool:
@@ -117,9 +143,10 @@ def _git_rules(root: Path, directories: Iterable[str]) -> Iterator[str]:
 
 
 def _start_afresh() -> None:
-    """Another thread of the parent may hold the lock."""
+    """Another thread of the parent may hold the lock, and a child would take the parent's events."""
     global _lock
     _lock = threading.Lock()
+    _kept.clear()
 
 
 if hasattr(os, "register_at_fork"):

@@ -12,8 +12,8 @@ from tests.support.cases import cases
 from tests.support.projects import backdate, write
 
 
-@pytest.fixture
-def root(tmp_path, monkeypatch):
+@pytest.fixture(params=[1, 1000], ids=["watched", "looked at"])
+def root(tmp_path, monkeypatch, request):
     """The directory `app` of a checkout."""
     files = {"app/src/a.py": "a", "app/table": "x", "app/run.log": "", "app/linked": "", ".gitignore": "*.log\n"}
     write(tmp_path, files | {"rules": ""})
@@ -21,6 +21,8 @@ def root(tmp_path, monkeypatch):
     git(tmp_path, "init", "-q")
     git(tmp_path, "config", "core.excludesFile", str(tmp_path / "rules"))
     monkeypatch.setattr(kept_surveys, "is_settled", lambda *_: True)
+    monkeypatch.setattr(kept_surveys, "WATCHED_FILES", request.param)
+    monkeypatch.setattr(kept_surveys, "WATCHED_AT_CHECK", 1)
     backdate(tmp_path)
     return tmp_path / "app"
 
@@ -43,6 +45,12 @@ def surveyed(root):
     a_new_file=(lambda root: (root / "src/b.py").touch(), True),
     a_deletion=(lambda root: (root / "src/a.py").unlink(), True),
     a_write_through_another_name=(lambda root: (root.parent / "other name").write_text("b"), True),
+    a_truncation_by_name=(lambda root: os.truncate(root / "table", 0), True),
+    a_new_mode=(lambda root: (root / "table").chmod(0o700), True),
+    a_replaced_directory=(
+        lambda root: [(root / "src").rename(root / "../a"), write(root, {"src/a.py": ""})],
+        True,
+    ),
     a_rule_above=(lambda root: (root.parent / ".gitignore").write_text(""), True),
     a_rule_of_the_checkout=(lambda root: write(root.parent, {".git/info/exclude": "src"}), True),
     a_rule_of_the_user=(lambda root: (root.parent / "rules").write_text("src"), True),
@@ -61,6 +69,17 @@ def test_a_write_to_a_memory_map_is_seen(root):
         assert surveyed(root) is first
         memory[0] = ord("y")
         memory.flush()
+        assert surveyed(root) is not first
+
+
+def test_a_write_to_a_later_memory_map_is_seen(root):
+    first = surveyed(root)
+    assert surveyed(root) is first
+    with (root / "table").open("r+b") as file:
+        memory = mmap.mmap(file.fileno(), 0, trackfd=False)
+    with memory:
+        assert surveyed(root) is first
+        memory[0] = ord("y")
         assert surveyed(root) is not first
 
 
