@@ -12,7 +12,7 @@ from tests.support.cases import cases
 
 SCRIPT = """
 import xml
-TABLE = bytearray(100_000)
+TABLE = bytearray(2_000_000)
 import collections, dataclasses, enum
 class Field:
     def __get__(self, instance, owner): return self
@@ -67,8 +67,8 @@ def script(monkeypatch, tmp_path):
     "cell, is_pickled, is_new",
     nothing=("pass", False, False),
     another_argument=("argument = [2.5]", False, False),
-    a_write_into_a_global=("TABLE[-1] = 1", True, True),
-    an_equal_global=("TABLE = bytearray(100_000)", True, False),
+    a_write_into_a_large_global=("TABLE[-1] = 1", True, True),
+    an_equal_global=("TABLE = bytearray(2_000_000)", True, False),
     an_equal_variable_of_a_closure=("forget()", True, False),
     a_write_into_a_closure=("history().append(1)", True, True),
     a_helper=("def helper(): return 2", True, True),

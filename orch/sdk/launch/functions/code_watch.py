@@ -6,6 +6,7 @@ The watch may report a change that is none. The fingerprint (`fingerprint.py`) t
 from __future__ import annotations
 
 import operator
+import os
 import pickle
 import sys
 import types
@@ -27,6 +28,10 @@ _DERIVED = (
     "__parameters__", "__type_params__",
 )  # fmt: skip
 """Starts of the attributes that Python and libraries derive from a class's definition, some of them at first use."""
+_LARGE_BYTES = 1 << 20
+_MAX_TAGGED_BYTES = 1 << 30
+"""OpenSSL takes less than 2 GiB at once."""
+_KEY = os.urandom(16)
 
 
 class _Digest:
@@ -36,7 +41,19 @@ class _Digest:
         self.hash = blake3()
 
     def write(self, data: bytes | pickle.PickleBuffer) -> None:
-        self.hash.update(pickle.PickleBuffer(data).raw())
+        view = pickle.PickleBuffer(data).raw()
+        if len(view) < _LARGE_BYTES:
+            self.hash.update(view)
+            return
+        for start in range(0, len(view), _MAX_TAGGED_BYTES):
+            self.hash.update(_tag(view[start : start + _MAX_TAGGED_BYTES]))
+
+
+def _tag(data: memoryview) -> bytes:
+    """GMAC, which is twice as fast as BLAKE3. No data can depend on the key, since no tag leaves the watch."""
+    from cryptography.hazmat.primitives.ciphers.aead import AESGCM  # slow, and most functions do without
+
+    return AESGCM(_KEY).encrypt(bytes(12), b"", data)
 
 
 class _Outliner(pickle.Pickler):
