@@ -1,4 +1,4 @@
-"""Requests to the node's sockets: the task API, and the sockets for results and for the files of items."""
+"""Requests to the node's sockets: the task API, and the sockets for large blobs, results and the files of items."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import os
 import socket
 import sys
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 
 TYPE_CHECKING = False
@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from typing import Any
 
 ITEMS_SOCKET = "items.sock"
+BLOBS_SOCKET = "blobs.sock"
 RETRY_SECONDS = 600
 """For errors that may be permanent. After a 403, for example, a follower may just not know this task yet."""
 TEMPORARY = (429, 502, 503, 504, 507)
@@ -180,6 +181,36 @@ def get(name: str) -> bytes:
 def find(name: str) -> bytes | None:
     """As `get`, but None for a blob that does not exist yet."""
     return request_if_present("GET", f"/v1/blob/{name}")
+
+
+def find_large(names: Sequence[str]) -> Iterator[bytes | None]:
+    """As `find` for each name, up to the first None. The node fetches the blobs if it can, which is faster."""
+    if sys.platform == "win32":
+        raise NotImplementedError
+    taken = 0
+    with suppress(OSError), socket.socket(socket.AF_UNIX) as connection, connection.makefile("rb") as response:
+        connection.settimeout(60)
+        connect(connection, BLOBS_SOCKET)
+        body = " ".join(names).encode()
+        connection.sendall(len(body).to_bytes(8, "big") + body)
+        while (start := response.read(9)).startswith(b"+") and len(start) == 9:
+            size = int.from_bytes(start[1:], "big")
+            if len(data := response.read(size)) < size:
+                break
+            taken += 1
+            yield data
+        if start.startswith(b"200") and taken < len(names):
+            yield None
+            return
+    yield from map(find, names[taken:])
+
+
+def get_large(names: Sequence[str]) -> Iterator[bytes]:
+    """As `find_large`. Raises: Rejected for a blob that does not exist."""
+    for name, data in zip(names, find_large(names)):
+        if data is None:
+            raise Rejected(f"blob {name} is not stored")
+        yield data
 
 
 def request_if_present(method: str, path: str, body: bytes = b"") -> bytes | None:

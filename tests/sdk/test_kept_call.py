@@ -106,13 +106,10 @@ def test_jobs_that_take_no_call_are_not_started_forever(servers):
 
 
 def test_large_arguments_are_blobs(servers, monkeypatch):
-    def put_blob(name, part, **_):
-        return SimpleNamespace(send=lambda _: servers.blobs.update({name: part}))
-
-    monkeypatch.setattr(submissions.api, "put_blob", put_blob)
+    monkeypatch.setattr(submissions, "put_blobs", lambda _job, blobs, _deadline: servers.blobs.update(blobs))
     arguments = b"a" * (4 << 20) + b"b"
     servers.submit("a", arguments=arguments)
-    assert (servers.jobs["job0"] == [FIRST_PREFIX + arguments], len(servers.blobs)) == (True, 2)
+    assert (servers.jobs["job0"] == [FIRST_PREFIX + arguments], len(servers.blobs)) == (True, 3)
 
 
 @pytest.mark.parametrize(

@@ -45,8 +45,8 @@ def test_many_buffers_give_few_parts():
 
 @pytest.mark.slow
 def test_shared_data_is_sent_once_and_freed_and_a_change_reaches_the_next_call(running, cache, monkeypatch):
-    sent, put_blob = [], submissions.put_blob
-    monkeypatch.setattr(submissions, "put_blob", lambda *given: sent.append(len(given[2])) or put_blob(*given))
+    sent, put = [], submissions.put_blobs
+    monkeypatch.setattr(submissions, "put_blobs", lambda *args: sent.extend(map(len, args[1].values())) or put(*args))
     table = np.random.default_rng(0).random(MIB)
     with orch.Executor(2, cluster=running.cluster, cpu=100, memory="300MiB") as executor:
         assert list(executor.map(np.take, [table] * 20, range(20))) == list(table[:20])

@@ -149,6 +149,27 @@ def test_a_request_about_items_is_repeated_until_its_response_is_whole(local):
     assert list(map(json.loads, heard)) == [{"action": "describe", "index": 3}] * 2 + [{"action": "store_outputs"}]
 
 
+def blob(data):
+    return b"+" + len(data).to_bytes(8) + data
+
+
+@cases(
+    "from_node, found",
+    has_both=(blob(b"a") + blob(b"") + b"200 ", [b"a", b""]),
+    finds_only_the_first=(blob(b"a") + b"200 ", [b"a", None]),
+    fails_after_the_first=(blob(b"a") + b"503 no servers", [b"a", b"api"]),
+    ends_within_a_length=(blob(b"a") + blob(b"b")[:8], [b"a", b"api"]),
+    ends_within_a_blob=(blob(b"a") + blob(b"bb")[:-1], [b"a", b"api"]),
+    lacks_the_socket=(None, [b"api", b"api"]),
+)
+def test_the_api_has_the_rest_of_the_large_blobs_if_the_node(api, from_node, found):
+    api.scripted = [response(200, b"api")] * 2
+    with listening("blobs.sock" if from_node else "other.sock", framed([from_node], [])):
+        assert list(node_api.find_large(["one", "two"])) == found
+    asked = [request.target.partition("?")[0] for request in api.requests]
+    assert asked == [f"/v1/blob/{name}" for name, data in zip(["one", "two"], found, strict=True) if data == b"api"]
+
+
 def test_a_kept_connection_outlasts_a_restart_of_the_node(local, monkeypatch):
     api = TaskApi()
     api.scripted = [response(200, b"grant")]

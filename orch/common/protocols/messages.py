@@ -393,6 +393,8 @@ class CallRequest(Record):
     """A request to cancel those of these calls of a pool that no worker has claimed."""
     takes_ranges: bool = False
     """The reader wants cancelled items as ranges."""
+    takes_later: bool = False
+    """The outcome of `call` may be followed by the results of later calls that were reported with it."""
 
 
 class LeaderStatus(Record):

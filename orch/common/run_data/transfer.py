@@ -105,10 +105,10 @@ class Sender:
         needs = b"".join(manifests.chunks_of(manifest.stored_entries))
         return DataRecord(name=name, kind=kind, content=content, needs=needs, file_bytes=manifest.file_bytes, part=part)
 
-    def flush(self) -> None:
-        """Wait until the store has all that is queued."""
+    def flush(self, but: int = 0) -> None:
+        """Wait until the store has all that is queued, `but` so many of the last chunks."""
         self._send_batch()
-        self._wait(0)
+        self._wait(but)
 
     def _send_batch(self) -> None:
         if not self._batch:
@@ -132,18 +132,18 @@ class Sender:
             self._progress(size)
 
 
-def fetch(source: Source, digests: Sequence[bytes]) -> Generator[Buffer]:
-    """The content of these chunks, in order. Later chunks are fetched while the caller handles earlier chunks."""
+def fetch(source: Source, digests: Sequence[bytes], ahead: int = THREADS) -> Generator[Buffer]:
+    """The content of these chunks, in order. Unless the source sets the number, `ahead` later chunks are in flight."""
     lookahead = source.prepare(digests)
     if len(digests) <= 1:
         yield from map(source.get, digests)
         return
-    pool = ThreadPoolExecutor(WINDOW + 1 if lookahead else THREADS, "orch-fetch")
+    pool = ThreadPoolExecutor(WINDOW + 1 if lookahead else ahead, "orch-fetch")
     fetching: deque[Future[Buffer]] = deque()
     try:
         for digest in digests:
             fetching.append(pool.submit(source.get, digest))
-            while len(fetching) > (lookahead() if lookahead else THREADS):
+            while len(fetching) > (lookahead() if lookahead else ahead):
                 yield fetching.popleft().result()
         while fetching:
             yield fetching.popleft().result()

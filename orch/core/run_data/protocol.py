@@ -9,7 +9,7 @@ from typing import Final
 from orch.model.errors import Unavailable
 from orch.model.method import Method
 from orch.model.record import Record
-from orch.model.run_data.stored import Chunk, ChunkKey, DataRecord, Generation, JobKey, Owner, Part
+from orch.model.run_data.stored import Chunk, ChunkKey, Content, DataRecord, Generation, JobKey, Owner, Part
 
 PREFIX: Final = "store."
 MAX_BATCH: Final = 2048
@@ -88,6 +88,13 @@ class Describe(Record):
     """Also ask for the generations that lack some ranks."""
     call_key: str = ""
     """Selects the uploaded arguments of a kept worker's call."""
+
+
+class FindBlobs(Record):
+    """Ask for the contents of a job's blobs, in this order, up to the first blob that does not exist."""
+
+    job: JobKey
+    names: tuple[str, ...]
 
 
 class JobData(Record):
@@ -324,6 +331,7 @@ class CopyStatus(Record):
 
 DESCRIBE: Final = Method("store.describe", Describe, JobData)
 FIND_INPUTS: Final = Method("store.find_inputs", FindInputs, list[InputFiles])
+FIND_BLOBS: Final = Method("store.find_blobs", FindBlobs, list[Content])
 RESERVE: Final = Method("store.reserve", Reserve, Reserved, for_leader=True)
 COMMIT: Final = Method("store.commit", Commit, Done, for_leader=True)
 FOLDED: Final = Method("store.folded", Describe, list[DataRecord])

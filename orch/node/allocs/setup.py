@@ -27,6 +27,7 @@ from orch.node.state.run_state import task_id
 from orch.node.task_hooks.api_socket import ApiSocketHook
 from orch.node.task_hooks.artifacts import ArtifactsHook
 from orch.node.task_hooks.base import TaskHook
+from orch.node.task_hooks.blobs import BlobsHook
 from orch.node.task_hooks.connect import ConnectHook
 from orch.node.task_hooks.consul import ConsulHook
 from orch.node.task_hooks.csi_plugin import CsiPluginHook
@@ -52,6 +53,7 @@ TASK_HOOKS: Final[tuple[type[TaskHook], ...]] = (
     DirectoryHook,
     ApiSocketHook,
     ResultsHook,
+    BlobsHook,
     ItemsHook,
     ProxyHook,
     CsiPluginHook,

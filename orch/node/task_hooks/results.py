@@ -143,11 +143,13 @@ class ResultsHook(WorkerSocketHook):
 def _send_content(connection: socket.socket, size: int, remote: Remote) -> DataRecord:
     """The blob is named by its content, so a repeated request stores nothing twice."""
     digests = []
-    with Sender(remote) as sender:
+    with Sender(remote) as sender, connection.makefile("rb") as content:
         for start in range(0, size, CHUNK_BYTES):
-            digests.append(sender.add(bytes(receive_exactly(connection, min(CHUNK_BYTES, size - start)))))
-            if len(digests) % QUEUED_CHUNKS == 0:
-                sender.flush()
+            wanted = min(CHUNK_BYTES, size - start)
+            if len(chunk := content.read(wanted)) < wanted:
+                raise ConnectionResetError("the connection was closed")
+            digests.append(sender.add(chunk))
+            sender.flush(QUEUED_CHUNKS)
         sender.flush()
     chunks = b"".join(digests)
     return DataRecord(name=f"{VALUES_PREFIX}{digest_of(chunks).hex()[:32]}", content=Content(size=size, chunks=chunks))

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import itertools
+from collections.abc import Mapping
 from typing import cast, final
 
 import msgspec
@@ -24,6 +26,13 @@ def blob_content(client: Client, job: JobKey, name: str) -> Content:
     """Where a blob's bytes are, for `transfer.read_content`. Raises: NotFound."""
     reply = client.get(f"/v1/run-data/blob/{name}", namespace=job[0] or None, job=job[1])
     return msgspec.convert(reply.data, Content)
+
+
+def commit_blobs(client: Client, job: JobKey, digests: Mapping[str, bytes]) -> None:
+    """Make a blob of each of these stored chunks, by name. Raises: NotFound without the job, ChunksMissing."""
+    params = {"namespace": job[0] or None, "job": job[1]}
+    for batch in itertools.batched(digests.items(), protocol.MAX_BATCH, strict=False):
+        client.request("PUT", "/v1/run-data/blobs", msgspec.json.encode(dict(batch)), params)
 
 
 def describe_generation(client: Client, job: JobKey, generation: str) -> protocol.JobData:

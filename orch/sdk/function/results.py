@@ -91,9 +91,9 @@ class OutcomeReader:
         outcomes = self.read(seconds)
         return msgspec.structs.replace(self.page, outcomes=outcomes)
 
-    def read_call(self, call: int, seconds: float) -> OutcomePage:
-        """The state of one call of a kept worker, waiting for the call's outcome."""
-        return msgspec.convert(self._get("/v1/calls", call=call, **_wait(seconds)), OutcomePage)
+    def read_call(self, call: int, seconds: float, *, later: bool = False) -> OutcomePage:
+        """The state of one call of a kept worker, waiting for the call's outcome. `later` results may follow that."""
+        return msgspec.convert(self._get("/v1/calls", call=call, later=later or None, **_wait(seconds)), OutcomePage)
 
     def finished(self) -> Iterator[Item]:
         """The items of an array that have finished, in that order. This method retries through an outage."""

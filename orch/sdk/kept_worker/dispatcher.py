@@ -411,7 +411,7 @@ class Dispatcher:
         try:
             for addition in itertools.chain.from_iterable(call.additions for call in calls):
                 if addition.blob not in job.blobs:
-                    submissions.put_blob(job.lease.job, addition.blob, addition.data, NO_DEADLINE)
+                    submissions.put_blobs(job.lease.job, {addition.blob: addition.data}, NO_DEADLINE)
                     job.blobs.add(addition.blob)
             arguments = [call.arguments for call in calls]
             shared = job.shared.store(arguments[0], batch[0]) if isinstance(arguments[0], LargeArguments) else None

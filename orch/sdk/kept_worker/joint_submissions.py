@@ -12,6 +12,7 @@ from orch.model.errors import OrchError, Unavailable
 from orch.model.runs.calls import INLINE_ARGUMENT_BYTES, MAX_BATCH
 from orch.sdk.jobs.handle import JobHandle
 from orch.sdk.kept_worker.submissions import add_calls, batch_length
+from orch.sdk.launch.functions.argument_parts import LargeArguments
 
 
 class _Waiting(NamedTuple):
@@ -29,9 +30,10 @@ class JointSubmissions:
         self._waiting: deque[_Waiting] = deque()
         self._is_sending = False
 
-    def add(self, arguments: bytes) -> int | None:
+    def add(self, arguments: bytes | LargeArguments) -> int | None:
         """The position of the stored call; None if the job takes no more calls. Raises: OrchError."""
-        if len(arguments) > INLINE_ARGUMENT_BYTES:  # its upload must neither delay nor fail another call
+        if isinstance(arguments, LargeArguments) or len(arguments) > INLINE_ARGUMENT_BYTES:
+            # Its upload must neither delay nor fail another call.
             return next(iter(add_calls(self._job, [arguments]).positions), None)
         own = _Waiting(arguments, Future())
         try:

@@ -22,6 +22,7 @@ from orch.sdk.function.sweeps import CallCounts, Sweep
 from orch.sdk.jobs.handle import JobHandle
 from orch.sdk.jobs.interrupts import Interruptible
 from orch.sdk.jobs.job_text import command_for
+from orch.sdk.kept_worker.joint_reads import JointReads
 from orch.sdk.launch.retries import RETRY_SECONDS
 from orch.task.pasting import shell_command
 
@@ -62,12 +63,16 @@ class CallSweep(Sweep):
         self._seen = set()
         self._provisional = []
         self._first = handle.position
+        self._reads = handle._reads
         self._on_page = on_page
         self.total = 1
 
     def page(self, seconds: float = 0) -> OutcomePage:
         """The call's state, once it has an outcome or the time has passed."""
-        return self._patiently(functools.partial(self._reader.read_call, self._first, seconds))
+        read = functools.partial(self._reader.read_call, self._first, seconds)
+        if self._reads is not None:
+            read = functools.partial(self._reads.page, self._first, seconds, functools.partial(read, later=True))
+        return self._patiently(read)
 
     def _follow(self) -> Iterator[OutcomePage | JobEnd]:
         return follow(self._handle, self.page, self._timeout, self._begun, reads_first=True)
@@ -102,6 +107,7 @@ class KeptCall(JobHandle[R]):
     """
 
     position: int = field(default=0, kw_only=True)
+    _reads: JointReads | None = field(default=None, init=False, compare=False)
 
     def __post_init__(self) -> None:
         super().__post_init__()

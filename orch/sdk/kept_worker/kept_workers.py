@@ -12,10 +12,12 @@ from typing import Final, NamedTuple, final
 
 from orch.model.errors import Forbidden, Unavailable
 from orch.sdk.jobs.handle import JobHandle
+from orch.sdk.kept_worker.joint_reads import JointReads
 from orch.sdk.kept_worker.joint_submissions import JointSubmissions
 from orch.sdk.kept_worker.kept_call import KeptCall
 from orch.sdk.kept_worker.leases import Lease
 from orch.sdk.kept_worker.submissions import NO_START, STARTS
+from orch.sdk.launch.functions.argument_parts import with_prefix
 from orch.sdk.launch.functions.bindings import FIRST_PREFIX, Binding, NeedsWorker, WorkerBindings
 from orch.sdk.launch.functions.bundle import ArgumentUses, pickled_with_parts
 from orch.sdk.launch.functions.code_watch import CodeWatch
@@ -47,11 +49,16 @@ class _Job:
 
     def __post_init__(self) -> None:
         self._submissions = JointSubmissions(self.lease.job)
+        self._reads = JointReads()
 
-    def submit(self, arguments: bytes) -> KeptCall | None:
+    def submit(self, prefix: bytes, arguments: bytes) -> KeptCall | None:
         """None if the job takes no more calls. Raises: OrchError."""
-        job, position = self.lease.job, self._submissions.add(arguments)
-        return None if position is None else KeptCall(job.client, job.id, job.namespace, job.eval_id, position=position)
+        job, position = self.lease.job, self._submissions.add(with_prefix(prefix, arguments))
+        if position is None:
+            return None
+        call = KeptCall(job.client, job.id, job.namespace, job.eval_id, position=position)
+        call._reads = self._reads
+        return call
 
 
 @final
@@ -89,7 +96,7 @@ class KeptWorker:
                 prefix = job.bindings.prefix
             # If another token has scaled or retried the job, the job takes only that token's calls.
             with suppress(Forbidden):
-                if call := job.submit(prefix + arguments):
+                if call := job.submit(prefix, arguments):
                     return call
             ended = job
 
@@ -118,7 +125,7 @@ class KeptWorker:
             if identify() == fingerprint:  # or else a file has changed during the upload
                 job.fingerprint = fingerprint
                 _started.append(fingerprint)
-            if call := job.submit(FIRST_PREFIX + arguments):
+            if call := job.submit(FIRST_PREFIX, arguments):
                 return call
         raise Unavailable(NO_START)
 

@@ -17,7 +17,6 @@ from orch.sdk.jobs.handle import JobHandle
 from orch.sdk.kept_worker import submissions
 from orch.sdk.launch.functions.argument_parts import LargeArguments, Part
 from orch.sdk.launch.retries import NO_DEADLINE
-from orch.sdk.launch.transfers import Meter
 
 LINGER_SECONDS: Final = 1.0
 """How long a blob outlasts its last call, so that a loop of single calls sends it once."""
@@ -51,13 +50,12 @@ class SharedBlobs:
         blobs = list(held.values())  # without the data
         future.add_done_callback(lambda _: self._release(blobs))
         self._delete_unused()  # this call may need their space
-        missing = [part for part, blob in held.items() if not blob.is_stored]
-        with Meter("Uploading", sum(len(part.data) for part in missing)) as meter:
-            for part in missing:
-                submissions.put_blob(self._job, argument_part(held[part].key, 0), part.data, NO_DEADLINE)
-                held[part].is_stored = True
-                meter.advance(len(part.data))
-        return {part: argument_part(blob.key, 0) for part, blob in held.items()}
+        names = {part: argument_part(blob.key, 0) for part, blob in held.items()}
+        missing = {names[part]: part.data for part, blob in held.items() if not blob.is_stored}
+        submissions.put_blobs(self._job, missing, NO_DEADLINE)
+        for blob in blobs:
+            blob.is_stored = True
+        return names
 
     def _release(self, blobs: list[_Blob]) -> None:
         with self._lock:

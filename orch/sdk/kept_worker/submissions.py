@@ -11,13 +11,13 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from orch.model.errors import NotFound, OrchError, UserError
-from orch.model.run_data.names import PART_BYTES, argument_part
+from orch.model.run_data.names import argument_part
 from orch.model.runs.calls import INLINE_ARGUMENT_BYTES, MAX_BATCH
 from orch.sdk.client import api
 from orch.sdk.jobs.handle import JobHandle
-from orch.sdk.launch.functions.argument_parts import LargeArguments, Part
+from orch.sdk.launch.functions.argument_parts import LargeArguments, Part, cut
 from orch.sdk.launch.retries import patiently
-from orch.sdk.launch.transfers import Meter
+from orch.sdk.launch.transfers import Meter, retrying
 from orch.task.calls import heads
 
 STARTS: Final = 3
@@ -79,9 +79,16 @@ def withdraw_calls(job: JobHandle, positions: Iterable[int]) -> Iterator[int]:
         yield from patiently(request).data["Calls"]
 
 
-def put_blob(job: JobHandle, name: str, data: bytes, deadline: float | None) -> None:
-    request = api.put_blob(name, data, job=job.id, namespace=job.namespace)
-    patiently(functools.partial(request.send, job.client), deadline)
+def put_blobs(job: JobHandle, blobs: Mapping[str, bytes | memoryview], deadline: float | None) -> None:
+    """Store parts of arguments by their blobs' names, and show the progress. Raises: OrchError."""
+    from orch.sdk.launch.blobs import BlobWriter  # slow, and small calls do without
+
+    with (
+        retrying(lambda: deadline) as retry,
+        BlobWriter(job.client, job.namespace, job.id, retry) as writer,
+        Meter("Uploading", sum(map(len, blobs.values()))) as meter,
+    ):
+        writer.write(blobs, meter.advance)
 
 
 def discard(job: JobHandle, key: str) -> None:
@@ -108,13 +115,8 @@ def _store(
 ) -> bytes:
     """Upload large arguments as blobs of the job, and return the head that names the blobs."""
     if isinstance(arguments, bytes):
-        starts = range(0, len(arguments), PART_BYTES)
-        arguments = LargeArguments(tuple(Part(arguments[start : start + PART_BYTES]) for start in starts))
+        arguments = LargeArguments(cut(arguments))
     own = [part for part in dict.fromkeys(arguments.parts) if part not in shared]
-    names = dict(shared)
-    with Meter("Uploading", sum(len(part.data) for part in own)) as meter:
-        for number, part in enumerate(own):
-            names[part] = argument_part(key, number)
-            put_blob(job, names[part], part.data, deadline)
-            meter.advance(len(part.data))
+    names = {**shared, **{part: argument_part(key, number) for number, part in enumerate(own)}}
+    put_blobs(job, {names[part]: part.data for part in own}, deadline)
     return heads.in_parts([(names[part], part.data) for part in arguments.parts])

@@ -18,7 +18,7 @@ from orch.sdk.launch.retries import patiently
 from orch.sdk.progress_bar import BYTES, ProgressBar
 
 if TYPE_CHECKING:
-    from orch.common.run_data.remote import Remote
+    from orch.common.run_data.remote import Remote, Retry
 
 OUTAGE_SECONDS: Final = 120.0
 QUIET_SECONDS = 2.0
@@ -34,10 +34,20 @@ PARTIAL: Final = ".orch-partial-"
 
 
 @contextmanager
-def open_store[T](client: Client, job: JobKey, outage_seconds: float, *, space: str = "") -> Iterator[Remote]:
+def open_store(client: Client, job: JobKey, outage_seconds: float, *, space: str = "") -> Iterator[Remote]:
     """The store. Each step of a transfer is retried through an outage of at most this length."""
     from orch.sdk.client.run_data import open_remote  # slow, and `orch run -in` does without
 
+    with (
+        retrying(lambda: time.monotonic() + outage_seconds) as retry,
+        open_remote(client, job, retry, space=space) as remote,
+    ):
+        yield remote
+
+
+@contextmanager
+def retrying[T](deadline: Callable[[], float | None]) -> Iterator[Retry]:
+    """Repeats a step on any thread, until the `deadline` for that step or the end of the block. See `patiently`."""
     closed = threading.Event()
     check_cancelled = threads.checker()
 
@@ -48,11 +58,10 @@ def open_store[T](client: Client, job: JobKey, outage_seconds: float, *, space: 
                 raise Unavailable("the transfer has ended")
             return step()
 
-        return patiently(attempt, time.monotonic() + outage_seconds, over=closed)
+        return patiently(attempt, deadline(), over=closed)
 
     try:
-        with open_remote(client, job, retry, space=space) as remote:
-            yield remote
+        yield retry
     finally:
         closed.set()
 

@@ -11,6 +11,7 @@ detached run cannot be given its input, the program's first read ends the run.
 from __future__ import annotations
 
 import io
+import itertools
 import os
 import select
 import shutil
@@ -19,8 +20,10 @@ import stat
 import sys
 import tempfile
 import time
+from collections import deque
 from collections.abc import Callable
 from contextlib import ExitStack, nullcontext, suppress
+from functools import partial
 from pathlib import Path
 from threading import Event, Lock
 from typing import IO, Final, final
@@ -31,6 +34,7 @@ from orch.sdk.jobs.handle import JobHandle
 from orch.sdk.launch.retries import NO_DEADLINE, patiently
 from orch.sdk.launch.uploads.upload import Files
 from orch.sdk.script.input_origin import is_input_of_parent, is_script
+from orch.task.pipes import WIDE_BYTES, read_widening
 from orch.task.processes.standard_input import (
     DROPPED,
     FILE,
@@ -43,9 +47,13 @@ from orch.task.processes.standard_input import (
 )
 from orch.task.readiness import is_ready
 
-SEGMENT_BYTES: Final = 4 << 20
+SEGMENT_BYTES: Final = 8 << 20
+"""One chunk of the store."""
+SEGMENTS_IN_FLIGHT: Final = 3
 GATHER_SECONDS: Final = 0.25
 """A segment collects what arrives in this time, since each segment is a write to the servers."""
+BULK_PAUSE_SECONDS: Final = 0.01
+"""A writer that is silent for longer is not waiting for this process."""
 SEGMENTS_AHEAD: Final = 2 * RECEIPT_EVERY
 FAILS_ON_READ: Final = (
     "Warning: the run does not get the standard input, and fails if its program reads any. Add -stdin to send the "
@@ -193,7 +201,7 @@ class PipedInput:
         with suppress(_RunOver), self._rest or nullcontext():
             data = self._first_byte()
             with self._offering:
-                _put(job, 0, data, over)
+                _put_first(job, data, over)
                 if not data:
                     return
                 _await_receipt(job, 0, over)
@@ -202,13 +210,31 @@ class PipedInput:
                     warn(INHERITED + AS_PIPE * stat.S_ISREG(self._mode))
                 if self._can_peek and not self._rest and self._is_readable(0):
                     os.read(self._descriptor, 1)
-            number = 0
-            while data and not over.is_set():
-                number += 1
+            self._send_rest(job, over)
+
+    def _send_rest(self, job: JobHandle, over: Event) -> None:
+        """Reads the next segment while earlier segments are stored."""
+        from concurrent.futures import Future, ThreadPoolExecutor  # slow, and most runs read no input
+
+        from orch.sdk.launch.blobs import BlobWriter
+
+        storing: deque[Future[None]] = deque()
+        retry = partial(_while_running, over=over)
+        with BlobWriter(job.client, job.namespace, job.id, retry) as writer, ThreadPoolExecutor() as threads:
+            for number in itertools.count(1):
                 if number > SEGMENTS_AHEAD and number % RECEIPT_EVERY == 0:
                     _await_receipt(job, number - SEGMENTS_AHEAD, over)
+                if over.is_set():
+                    return
                 data = self._next_segment()
-                _put(job, number, data, over)
+                storing.append(threads.submit(writer.write, {f"{SEGMENT}{number}": data}))
+                while storing and (len(storing) >= SEGMENTS_IN_FLIGHT or not (data and self._has_more())):
+                    storing.popleft().result()  # an error must not wait for further input
+                if not data:
+                    return
+
+    def _has_more(self) -> bool:
+        return bool(self._rest) or self._is_readable(BULK_PAUSE_SECONDS)
 
     def has_been_read(self) -> bool:
         """The final value of `is_wanted`, after the notice of `send`. Call when the run is over."""
@@ -235,13 +261,14 @@ class PipedInput:
             return self._rest.read(SEGMENT_BYTES)
         self._await_data()
         deadline = time.monotonic() + GATHER_SECONDS
-        data = bytearray()
-        while part := os.read(self._descriptor, min(SEGMENT_BYTES - len(data), 1 << 16)):
-            data += part
+        parts, room = [], SEGMENT_BYTES
+        while part := read_widening(self._descriptor, min(room, WIDE_BYTES)):
+            parts.append(part)
+            room -= len(part)
             left = deadline - time.monotonic()
-            if len(data) == SEGMENT_BYTES or left <= 0 or not self._is_readable(left):
+            if not room or left <= 0 or not self._is_readable(left):
                 break
-        return bytes(data)
+        return b"".join(parts)
 
 
 def dropped_input() -> Files:
@@ -262,10 +289,10 @@ def _is_typed_command() -> bool:
     return sys.platform != "win32" and os.isatty(2) and os.getpgid(os.getppid()) != os.getpgrp()
 
 
-def _put(job: JobHandle, number: int, data: bytes, over: Event) -> None:
+def _put_first(job: JobHandle, data: bytes, over: Event) -> None:
     if over.is_set():
         raise _RunOver
-    request = api.put_blob(f"{SEGMENT}{number}", data, job=job.id, namespace=job.namespace)
+    request = api.put_blob(f"{SEGMENT}0", data, job=job.id, namespace=job.namespace)
     _while_running(lambda: request.send(job.client), over)
 
 
@@ -278,14 +305,15 @@ def _await_receipt(job: JobHandle, number: int, over: Event) -> None:
     while True:
         is_last = over.is_set()
         with suppress(NotFound):
-            return _while_running(lambda: blob_content(job.client, key, f"{RECEIPT}{number}"), over)
+            _while_running(lambda: blob_content(job.client, key, f"{RECEIPT}{number}"), over)
+            return
         if is_last:
             raise _RunOver
         over.wait(poll_seconds(since))
 
 
-def _while_running(request: Callable[[], object], over: Event) -> None:
+def _while_running[T](request: Callable[[], T], over: Event) -> T:
     try:
-        patiently(request, NO_DEADLINE, over=over)
+        return patiently(request, NO_DEADLINE, over=over)
     except SystemFailure:
         raise _RunOver from None

@@ -248,7 +248,7 @@ class OpenPool(Pool):
     async def _read(self, request: CallRequest) -> OutcomePage:
         queue = self.log.queue
         if request.call is not None and 0 <= request.call < queue.total:
-            return await self._call_page(request.call)
+            return await self._call_page(request.call, takes_later=request.takes_later)
         return replace(
             await super()._read(request),
             total=queue.total,
@@ -256,7 +256,7 @@ class OpenPool(Pool):
             running=tuple(queue.claims_of_worker(worker)[0] for worker in queue.claimants),
         )
 
-    async def _call_page(self, call: int) -> OutcomePage:
+    async def _call_page(self, call: int, *, takes_later: bool) -> OutcomePage:
         """The state of one call."""
         log = self.log
         if log.queue.is_open(call):
@@ -268,6 +268,8 @@ class OpenPool(Pool):
             entry = await log.entry(name)
             if outcomes := tuple(outcome for outcome in entry.outcomes if outcome.call == call):
                 output = outcomes[0].output or (entry.output if entry.outcomes[0].call == call else None)
+                if takes_later and entry.output is None:  # or else an outcome lacks its output
+                    outcomes += tuple(other for other in entry.outcomes if other.call > call and not other.is_error)
                 return OutcomePage(is_logged=True, outcomes=outcomes, output=output or self.idle.live_output(call))
         raise DataLost(f"stored run data is lost: no server has the outcome of call {call} of job {log.owner[1]!r}")
 

@@ -94,6 +94,7 @@ class RunDataStore:
         """The handlers of the control messages. All of them are asynchronous."""
         yield protocol.DESCRIBE.bind(self._describe)
         yield protocol.FIND_INPUTS.bind(partial(find_inputs, self._host))
+        yield protocol.FIND_BLOBS.bind(self._find_blobs)
         yield protocol.RESERVE.bind(self.commits.reserve)
         yield protocol.COMMIT.bind(self.commits.commit)
         yield protocol.FOLDED.bind(self._folded)
@@ -262,6 +263,26 @@ class RunDataStore:
         """One of those blobs; None if the job has no such blob."""
         record = self.record(owner, name)
         return None if record is None else await self.contents.read(record)
+
+    async def _find_blobs(self, request: protocol.FindBlobs) -> list[Content]:
+        owner = await self.owner(request.job)
+        contents = []
+        for name in request.names:
+            if (record := self.record(owner, name)) is None or record.kind != "blob":
+                break
+            contents.append(record.content)
+        return contents
+
+    async def commit_blobs(self, job: JobKey, digests: Mapping[str, bytes]) -> None:
+        """Make a blob of each of these stored chunks, all or none. Raises: ChunksMissing, and as `write`."""
+        owner = await self.owner(job)
+        space = stored.space_of(self._host.state(), job[0])
+        records = []
+        for name, digest in digests.items():
+            if (chunk := await self.copies.find((space, digest))) is None:
+                raise ChunksMissing(f"the store lacks the chunk of blob {name}: send the data again")
+            records.append(DataRecord(name=name, content=Content(size=chunk.size, chunks=digest)))
+        await self.ask(protocol.COMMIT, protocol.Commit(job=job, records=tuple(records), job_index=owner[2]))
 
     async def write(self, job: JobKey, name: str, data: bytes) -> None:
         """Store a blob for a job, which may be registered afterwards. Raises: Conflict if it has other content."""

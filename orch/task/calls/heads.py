@@ -27,7 +27,7 @@ def stored(data: bytes | bytearray, blob: str) -> bytes:
     return f"{_checksum(data)} {blob}\n".encode()
 
 
-def in_parts(blobs: Sequence[tuple[str, bytes]]) -> bytes:
+def in_parts(blobs: Sequence[tuple[str, bytes | memoryview]]) -> bytes:
     """The head of the data that these blobs have together. Each blob is a name with its content."""
     digest = hashlib.sha256()
     for _, content in blobs:
@@ -55,12 +55,12 @@ def files_blob(head: bytes) -> str:
     return head.partition(b"\n")[0].partition(_FILES)[2].decode("ascii", "replace")
 
 
-def parts(head: bytes, get: Callable[[str], bytes]) -> Iterator[bytes]:
+def parts(head: bytes, get_all: Callable[[Sequence[str]], Iterator[bytes]]) -> Iterator[bytes]:
     """The data of a head, one blob at a time. Raises: ValueError after the last part, if the data is damaged."""
     line, _, rest = head.partition(b"\n")
     checksum, *names = line.partition(_FILES)[0].decode("ascii").split(" ")
     digest = hashlib.sha256()
-    for part in map(get, names) if names else [rest]:
+    for part in get_all(names) if names else [rest]:
         digest.update(part)
         yield part
     if _PREFIX + digest.hexdigest() != checksum:
@@ -69,4 +69,4 @@ def parts(head: bytes, get: Callable[[str], bytes]) -> Iterator[bytes]:
 
 def join(head: bytes, get: Callable[[str], bytes]) -> bytes:
     """The data of a head. Raises: ValueError if it is damaged."""
-    return b"".join(parts(head, get))
+    return b"".join(parts(head, lambda names: map(get, names)))

@@ -173,7 +173,7 @@ class KeptClaims(Claims[Outcomes]):
     def _prepare(self, call: int) -> bool:
         self._process.clear_output()
         try:
-            self._process.prepare(heads.parts(base64.b64decode(self._arguments.pop(call)), node_api.get))
+            self._process.prepare(heads.parts(base64.b64decode(self._arguments.pop(call)), node_api.get_large))
         except (node_api.Rejected, OSError, ValueError) as error:
             exit_on_faulty_disk()
             self.outcomes.add(call, f"the arguments cannot be read: {error}\n".encode(), is_error=True)

@@ -82,8 +82,8 @@ def fill_function(function: types.FunctionType, state: dict[str, Any]) -> None:
 class Unpickler(pickle.Unpickler):
     """Leaves the classes of this process as they are: cloudpickle would overwrite them with the pickled copies."""
 
-    def __init__(self, data: bytes, definitions: bytes = b"") -> None:
-        super().__init__(io.BytesIO(data))
+    def __init__(self, data: bytes | io.BufferedReader, definitions: bytes = b"") -> None:
+        super().__init__(data if isinstance(data, io.BufferedReader) else io.BytesIO(data))
         self._definitions = definitions
         self._known: list[type] = []
 

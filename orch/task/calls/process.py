@@ -342,7 +342,7 @@ class CallProcess:
             if connection in self._wait(sources, deadline):
                 received = b""
                 with contextlib.suppress(ConnectionError):
-                    received = connection.recv(1 << 16)
+                    received = connection.recv(1 << 18 if self._buffer else 1 << 16)
                 self._buffer += received
                 sources = sources if received else [self._wakeup]
                 continue

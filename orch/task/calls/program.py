@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import importlib
+import io
 import json
 import linecache
 import os
@@ -14,7 +15,7 @@ import pickle
 import struct
 import sys
 import types
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable
 from importlib.machinery import ModuleSpec
 
 from . import late_imports, withheld
@@ -32,6 +33,8 @@ OFFSET = struct.Struct("<Q")
 """Where a call's record starts in `arguments`. A record is a pickle, or else a count of pickles and their spans."""
 SPAN = struct.Struct("<QQ")
 """The start and the length of some bytes in `pieces`."""
+COPIED_BYTES = 1 << 20
+"""A longer pickle is not read whole."""
 LOCAL = os.path.normpath(f"{__file__}/../../../..")
 DATA = f"{LOCAL}/lib/{DIRECTORY}"
 
@@ -70,11 +73,34 @@ def _restoring_globals() -> contextlib.AbstractContextManager[None]:
     return Restorer(variables, inputs, ImportReads(*watched)).importing()
 
 
-def _pieces(spans: bytes) -> Iterator[bytes]:
-    with open(f"{DATA}/pieces", "rb") as file:
-        for start, size in SPAN.iter_unpack(spans):
-            file.seek(start)
-            yield file.read(size)
+class _Spans(io.RawIOBase):
+    """Ranges of a file as one stream, so that an unpickler reads a large buffer straight into its object."""
+
+    def __init__(self, file: io.FileIO, spans: Iterable[tuple[int, ...]]) -> None:
+        self._file = file
+        self._spans = iter(spans)
+        self._left = 0
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        while not self._left:
+            if (span := next(self._spans, None)) is None:
+                return 0
+            self._file.seek(span[0])
+            self._left = span[1]
+        count = self._file.readinto(memoryview(buffer)[: self._left]) or 0
+        self._left -= count
+        return count
+
+
+def _load_last(name: str, spans: Iterable[tuple[int, ...]], pickles: int) -> Any:
+    with open(f"{DATA}/{name}", "rb", buffering=0) as file:
+        stream = Unpickler(io.BufferedReader(_Spans(file, spans)))
+        for _ in range(pickles - 1):
+            stream.load()  # shared objects, which the call's own pickle finds in the memo
+        return stream.load()
 
 
 class Program:
@@ -94,13 +120,12 @@ class Program:
         if sys.platform == "win32":
             raise NotImplementedError
         (start,), (end,) = OFFSET.iter_unpack(os.pread(self._offsets, 2 * OFFSET.size, number * OFFSET.size))
+        if end - start > COPIED_BYTES and os.pread(self._arguments, 1, start) == pickle.PROTO:
+            return _load_last("arguments", [(start, end - start)], 1)
         record = os.pread(self._arguments, end - start, start)
         if record.startswith(pickle.PROTO):
             return loads(record)
-        stream = Unpickler(b"".join(_pieces(record[1:])))
-        for _ in range(record[0] - 1):
-            stream.load()  # shared objects, which the call's own pickle finds in the memo
-        return stream.load()
+        return _load_last("pieces", SPAN.iter_unpack(record[1:]), record[0])
 
     def pickled(self, value: object) -> bytes:
         """The result of a call. Only the first result of a process has the warnings."""

@@ -15,6 +15,7 @@ from contextlib import suppress
 
 from ..environment import TERMINAL
 from ..layout import OWN
+from ..pipes import write_all
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -169,13 +170,11 @@ def _feed(writer: int) -> None:
     number = 1
     while True:
         since = time.monotonic()
-        while (data := node_api.find(f"{SEGMENT}{number}")) is None:
+        while (data := next(node_api.find_large([f"{SEGMENT}{number}"]))) is None:
             time.sleep(poll_seconds(since))
         if not data:
             return
-        rest = memoryview(data)
-        while rest:
-            rest = rest[os.write(writer, rest) :]
+        write_all(writer, data)
         if number % RECEIPT_EVERY == 0:
             node_api.put(f"{RECEIPT}{number}", b"read")
         number += 1

@@ -16,11 +16,14 @@ from orch.core.run_data.lineage import UNDECLARED
 from orch.core.run_data.manifest import FileRole
 from orch.model.errors import Unavailable
 from orch.model.run_data.generations import id_of
+from orch.model.run_data.stored import INPUT_NAME
 from orch.model.values import SECOND
 from orch.node.run_data.tasks.transfers import Notices
 from orch.node.task_hooks import items
+from orch.node.task_hooks.blobs import BlobsHook
 from orch.node.task_hooks.items import ItemsHook
 from orch.node.task_hooks.results import ResultsHook
+from orch.task import node_api
 from tests.support import run_blocks
 from tests.support.cases import cases
 from tests.support.manifests import paths_in
@@ -65,6 +68,9 @@ def run_item(task, position=2):
     "hook, block, listens",
     results_of_a_function=(ResultsHook, run_blocks.function(1), True),
     results_of_a_command=(ResultsHook, {}, False),
+    blobs_of_a_script=(BlobsHook, run_blocks.script(), True),
+    blobs_of_a_kept_worker=(BlobsHook, run_blocks.kept_worker(1000), True),
+    blobs_of_an_array=(BlobsHook, ARRAY, False),
     items_of_an_array=(ItemsHook, ARRAY, True),
     items_of_a_single_call=(ItemsHook, run_blocks.function(1), False),
 )
@@ -86,6 +92,17 @@ def test_a_result_is_acknowledged_only_after_its_commit(runs, start, ask):
     runs.before_request = fail_commit
     task.context.cancellation.set()
     assert ask(task, b"other") == f"{Unavailable.status} away"
+
+
+def test_a_task_gets_the_blobs_of_its_job_up_to_the_first_that_is_missing(runs, start, monkeypatch):
+    task = start(BlobsHook, run_blocks.script())
+    blobs = {"inline": b"a", "empty": b"", "first": noise(9000), "second": noise(5000), "late": b"b"}
+    for name, data in blobs.items():
+        runs.world.do(runs.world.parts.server.run_data.write((runs.namespace, "run"), name, data))
+    monkeypatch.setenv("NOMAD_SECRETS_DIR", str(task.context.directory / "secrets"))
+    names = ["first", "inline", "empty", "second"]
+    assert list(node_api.find_large([*names, "missing", "late"])) == [*map(blobs.get, names), None]
+    assert list(node_api.find_large([INPUT_NAME])) == [None]
 
 
 def free_room_after_a_wait(runs, task, size):

@@ -125,6 +125,16 @@ def test_a_call_reaches_a_waiting_worker_and_its_reader_with_two_writes(single):
     assert sorted(record.is_upload for record in kept.entries() if "." not in record.name) == [False, True]
 
 
+def test_a_reader_may_take_the_later_results_of_its_report(single):
+    kept = Kept(single)
+    kept.serve(submission=Submission(key="a", arguments=b"a", more_arguments=(b"b",) * 3, count=4))
+    kept.exchange(want=4).result()
+    outcomes = tuple(Outcome(call=call, head=b"value", is_error=call == 2) for call in range(4))
+    kept.serve(exchange=Exchange(worker="w", outcomes=outcomes))
+    assert kept.serve(call=1).outcomes == outcomes[1:2]
+    assert kept.serve(call=1, takes_later=True).outcomes == outcomes[1::2]
+
+
 def test_a_closed_job_makes_its_accepted_calls_and_then_dismisses_its_worker(single):
     kept = Kept(single)
     kept.submit("a")

@@ -98,12 +98,15 @@ def test_large_arguments_come_from_their_blob_and_a_lost_blob_fails_only_its_cal
 from orch_task import node_api
 def get(name):
     if name == "lost":
-        raise node_api.Rejected("no such blob")
+        return None
     return {data!r}
-node_api.get = get
+node_api.find = get
 """
     bench.start_kept(function("number"))
-    assert result(bench, None, head=heads.stored(data, "lost")) == "the arguments cannot be read: no such blob\n"
+    assert (
+        result(bench, None, head=heads.stored(data, "lost"))
+        == "the arguments cannot be read: blob lost is not stored\n"
+    )
     assert result(bench, None, head=heads.stored(data, "arguments")) == 7
 
 
@@ -123,7 +126,7 @@ from orch_task import node_api
 def get(name):
     with open({str(bench.shared / "data")!r}, "rb") as file:
         return os.pread(file.fileno(), {len(part)}, int(name) * {len(part)})
-node_api.get = get
+node_api.find = get
 tracemalloc.start()
 import atexit; atexit.register(lambda pid=os.getpid(): pid == os.getpid() and print(tracemalloc.get_traced_memory()[1]))
 """

@@ -27,7 +27,7 @@ REMEMBERED_PARTS: Final = 8192
 class Part:
     """A `digest` is set once another call has had the same data."""
 
-    data: bytes
+    data: bytes | memoryview
     digest: bytes = b""
 
 
@@ -39,6 +39,17 @@ class LargeArguments:
 
     def __len__(self) -> int:
         return sum(len(part.data) for part in self.parts)
+
+
+def cut(data: bytes) -> tuple[Part, ...]:
+    """Parts that no other call shares. They are views, and not copies."""
+    view = memoryview(data)
+    return tuple(Part(view[start : start + PART_BYTES]) for start in range(0, len(view), PART_BYTES))
+
+
+def with_prefix(prefix: bytes, data: bytes) -> bytes | LargeArguments:
+    """The concatenation, without a copy of large data."""
+    return prefix + data if len(data) <= PART_BYTES else LargeArguments((*cut(prefix), *cut(data)))
 
 
 @final

@@ -115,7 +115,7 @@ _WRITES: Final[Mapping[Scope, tuple[str, ...]]] = {
     _writes_path: (_JOB, f"{_JOB}/scale", "/v1/extend/job/{job_id:.*}"),
     _writes_parameter: (
         "/v1/blob/{name}", "/v1/run-data/commit", "/v1/calls/submit", "/v1/calls/close", "/v1/calls/cancel",
-        "/v1/calls/cancel-ranges", "/v1/calls/withdraw", "/v1/history/keep",
+        "/v1/calls/cancel-ranges", "/v1/calls/withdraw", "/v1/history/keep", "/v1/run-data/blobs",
     ),
     _resumes: ("/v1/run-data/resume",),
     _secrets: ("/v1/var/{path:.*}",),

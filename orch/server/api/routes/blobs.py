@@ -21,7 +21,7 @@ from orch.formats.run_data.archive_names import ARCHIVE_PREFIXES
 from orch.model.errors import BadRequest, NotFound, OrchError
 from orch.model.levels import CANCELLED_RANGES_LEVEL, POOL_LEVEL
 from orch.model.run_data.owners import JobOwner, UploadOwner, owner_in
-from orch.model.run_data.stored import JobKey, Owner
+from orch.model.run_data.stored import DIGEST_BYTES, JobKey, Owner
 from orch.model.runs.arrays import holds_items
 from orch.model.runs.calls import (
     INDEX_LIMIT,
@@ -113,6 +113,26 @@ async def put_blob(server: Server, query: Query) -> None:
     if writer is Writer.SUBMITTER:
         await _demand_submitter(server, query)
     await server.run_data.write(job_of(query), query.path["name"], query.body or b"")
+
+
+@call("/v1/run-data/blobs", needs=DELETE_BLOBS, is_json=False, work=WorkClass.WAITING)
+async def commit_blobs(server: Server, query: Query) -> None:
+    """Make blobs of chunks that are stored already. The body has the digest of one chunk for each blob's name.
+
+    Only the token that has registered the job may do so, and only for the job's standard input and arguments.
+    """
+    if (query.body or b"").count(b",") >= protocol.MAX_BATCH:
+        raise TooLarge(f"a commit has at most {protocol.MAX_BATCH} blobs")
+    try:
+        digests = msgspec.json.decode(query.body or b"", type=dict[str, bytes])
+    except (msgspec.DecodeError, UnicodeError) as error:
+        raise BadRequest(f"the body is not an object of digests in base64: {error}") from None
+    for name, digest in digests.items():
+        check_name(name)
+        if writer_of(name) is not Writer.SUBMITTER or len(digest) != DIGEST_BYTES:
+            raise BadRequest(f"blob {name} must be standard input or arguments, with a digest of {DIGEST_BYTES} bytes")
+    await _demand_submitter(server, query)
+    await server.run_data.commit_blobs(job_of(query), digests)
 
 
 @raw("GET", "/v1/blob/{name}", needs=READ_BLOBS, gives=bytes, params=JOB)
@@ -318,6 +338,7 @@ def _read_of(query: Query) -> CallRequest:
         wait=min(query.wait / SECOND, MAX_WAIT_SECONDS) if query.text("wait") else 0.0,
         counts_only=query.flag("counts_only"),
         call=_call_of(query),
+        takes_later=query.flag("later"),
     )
 
 
@@ -325,8 +346,9 @@ def _read_of(query: Query) -> CallRequest:
 async def read_outcomes(server: Server, query: Query) -> Any:
     """The outcomes of a function run after `cursor`; `wait` blocks until there are some.
 
-    With `call`, the outcome and the output of that one call of a kept worker. With `collected`, history responds for a
-    garbage-collected run: with its counts, and only its failed calls.
+    With `call`, the outcome and the output of that one call of a kept worker. With `later` too, results of later
+    calls may follow that outcome. With `collected`, history responds for a garbage-collected run: with its counts, and
+    only its failed calls.
     """
     if query.flag("collected") and (page := await collected_calls(server, query)) is not None:
         return msgspec.to_builtins(replace(page, outcomes=()) if query.flag("counts_only") else page)

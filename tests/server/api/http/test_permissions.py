@@ -90,6 +90,7 @@ ADMITTED = {
     "GET /v1/run-data/chunk/{digest}": FILE_READERS | SUBMITTERS,
     "PUT /v1/run-data/chunk/{digest}": SUBMITTERS,
     "PUT /v1/run-data/reserve": SUBMITTERS,
+    "PUT /v1/run-data/blobs": SUBMITTERS,
     "PUT /v1/run-data/commit": SUBMITTERS,
     "PUT /v1/run-data/resume": SUBMITTERS,
     "PUT /v1/run-data/repeat": SUBMITTERS,
