@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -44,7 +45,7 @@ def _on_ray(ray: Any, function: Call) -> Call:
 
 
 def _noise(size: int) -> Any:
-    return np.frombuffer(os.urandom(size), np.uint8)
+    return np.frombuffer(bytearray(os.urandom(size)), np.uint8)  # writable, as most arrays are
 
 
 def _echo() -> Call:
@@ -66,6 +67,17 @@ def _send_new_array(call: Call, mb: int) -> Elapsed:
     return Elapsed(seconds_of(lambda: call(array)))
 
 
+def _put_and_get_twice(bench: Bench, mb: int) -> Elapsed:
+    """The work of the store for an argument and a result: new bytes go in and come out, twice."""
+    seconds = 0.0
+    for _ in range(2):
+        (source := bench.directory() / "bytes").write_bytes(os.urandom(mb * MB))
+        seconds += seconds_of(partial(orch.data.put, "bytes", source))
+        seconds += seconds_of(partial(orch.data.get, "bytes", source.with_name("copy")))
+        shutil.rmtree(source.parent)
+    return Elapsed(seconds)
+
+
 def calls(bench: Bench) -> Iterator[Row]:
     """Single calls, mostly of a worker that is kept."""
     ray = _connect(bench)
@@ -76,6 +88,8 @@ def calls(bench: Bench) -> Iterator[Row]:
         for name, call, extra_work in (("a kept call", kept, CALLS_STORED), ("a call", _on_orch(_echo()), NEW_TASK)):
             sides = partial(_send_new_array, call, mb), "Ray", partial(_send_new_array, on_ray, mb)
             yield Row(f"{name}, an array in and out", f"{mb} MB", *sides, warms_up=True, extra_work=extra_work)
+            sides = sides[0], "data put and get, twice", partial(_put_and_get_twice, bench, mb)
+            yield Row(f"{name}, an array through the store", f"{mb} MB", *sides, warms_up=True)
     for mb in bench.sizes(1, 50):
         lookup = eval("lambda item: item + 0 * int(TABLE[item])", {"TABLE": _noise(mb * MB), "__name__": "__main__"})
         ours = _on_orch(lookup, keep_warm=KEEP_WARM)
