@@ -20,7 +20,7 @@ def _widen(descriptor: int) -> None:
     if sys.platform == "linux":
         import fcntl
 
-        with suppress(OSError):  # no pipe, or the user's limit is reached
+        with suppress(OSError, ValueError):  # no pipe, a closed pipe, or the user's limit is reached
             fcntl.fcntl(descriptor, _F_SETPIPE_SZ, WIDE_BYTES)
 
 

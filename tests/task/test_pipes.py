@@ -25,3 +25,8 @@ def test_a_large_write_widens_the_pipe_and_arrives_whole():
     with open(reader, "rb") as file, open(writer, "wb"), ThreadPoolExecutor(1) as thread:
         thread.submit(write_all, writer, data)
         assert (file.read(len(data)), fcntl.fcntl(reader, fcntl.F_GETPIPE_SZ)) == (data, WIDE_BYTES)
+
+
+def test_a_large_write_to_a_closed_pipe_fails_as_a_small_write_does():
+    with pytest.raises(OSError, match="Bad file descriptor"):
+        write_all(-1, bytes(WIDE_BYTES))
