@@ -115,7 +115,7 @@ async def put_blob(server: Server, query: Query) -> None:
     await server.run_data.write(job_of(query), query.path["name"], query.body or b"")
 
 
-@call("/v1/run-data/blobs", needs=DELETE_BLOBS, is_json=False, work=WorkClass.WAITING)
+@call("/v1/run-data/blobs", needs=DELETE_BLOBS, is_json=False, gives=None, params=JOB, work=WorkClass.WAITING)
 async def commit_blobs(server: Server, query: Query) -> None:
     """Make blobs of chunks that are stored already. The body has the digest of one chunk for each blob's name.
 
