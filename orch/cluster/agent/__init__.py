@@ -18,7 +18,10 @@ all agents move to the higher-ranked head as soon as they see both.
 - `ray_process.py`  starting, watching and stopping this agent's own Ray
 - `ray_main.py`     the parent process of Ray's daemons
 - `lifetime.py`     the start, the main loop and the shutdown
-- `daemon.py`       the agent's state, and one step of the main loop
+- `host_state.py`   the named states of this host's runs of Ray (pure)
+- `host_events.py`  the events that change those states, and the actions that follow
+- `head_move.py`    the transition between those states (pure)
+- `daemon.py`       one step of the main loop: observes events, and performs actions
 - `bring_up.py`     the child process that runs `orch up`
 - `handover.py`     re-executes the agent for an upgrade, while its Ray keeps running
 - `auto_mode.py`    takes the dedicated or the shared mode from the cluster

@@ -9,8 +9,11 @@ from msgspec import structs
 
 from orch.cluster.agent import bring_up, daemon, waves
 from orch.cluster.agent.bring_up import TAKEOVER_SECONDS, BringUp
-from orch.cluster.agent.daemon import STANDBY_SECONDS, Agent
+from orch.cluster.agent.daemon import Agent
 from orch.cluster.agent.election import Vote
+from orch.cluster.agent.head_move import STANDBY_SECONDS
+from orch.cluster.agent.host_events import Polled
+from orch.cluster.agent.host_state import OneRay, Ray
 from orch.cluster.agent.status import Status
 from orch.cluster.agent.waves import Census
 from orch.core.watchers.heartbeats import ARRIVAL_WINDOW, Heartbeats
@@ -52,32 +55,31 @@ async def test_a_client_host_starts_ray_in_its_wave(tmp_path, monkeypatch):
     monkeypatch.setattr(agent, "_start_ray", started.append)
     agent._election.head = NEW
     head = structs.replace(PEER, vote=Vote(host=NEW.host, head=NEW), ray_run="1", waves=10)
-    await agent._follow([head])
+    await agent._follow((head,))
     while not started:
         now += agent.pause
-        await agent._follow([head])
+        await agent._follow((head,))
     assert now == pytest.approx(100 + waves.join_delay("late", NEW.run, 10)) and now > 105
 
 
-def test_the_old_ray_serves_until_the_hosts_have_arrived_and_have_their_actors(tmp_path, monkeypatch):
+async def test_the_old_ray_serves_until_the_hosts_have_arrived_and_have_their_actors(tmp_path, monkeypatch):
     runs = []
     failed_run = SimpleNamespace(poll=lambda: 1, returncode=1)  # the old servers have the data directories
     monkeypatch.setattr(bring_up, "spawn", lambda *_: runs.append(now) or failed_run)
+    monkeypatch.setattr(daemon, "time", SimpleNamespace(monotonic=lambda: now))
     settings = replace(settings_of(tmp_path), name="b", servers=3)
     agent = Agent(settings)
     agent._election.head, agent._election.is_standby = NEW, True
-    agent._server_heads = [OLD, NEW]
-    agent._ray = SimpleNamespace(head=NEW, run="1")
+    agent._state = structs.replace(agent._state, rays=OneRay(ray=Ray(head=NEW, run="1")))
     agent._up = BringUp(settings, NEW)
     peer = structs.replace(PEER, server_head=OLD, has_new_server=True, ray_run="2")
     last_arrival = int(2 * STANDBY_SECONDS)
     for now in range(2 * last_arrival):
         peer = structs.replace(peer, census=Census(hosts=10 * last_arrival, arrived=10 * min(now, last_arrival)))
-        agent._quorum_at = now
         agent._joining.count(NEW, Census(), [peer], now)
-        agent._server_heads = [OLD, NEW] if runs else [OLD]
-        agent._bring_up([peer], now)
-        agent._end_standby([peer], now)
+        await agent._handle(Polled(others=(peer,), server_heads=(OLD, NEW) if runs else (OLD,)))
+        agent._bring_up((peer,), now)
+        await agent._check_standby((peer,))
         if not agent._election.is_standby:
             break
     assert runs == [0, last_arrival] and last_arrival < now <= last_arrival + TAKEOVER_SECONDS
