@@ -1,26 +1,20 @@
-"""A leader's store, queues, scheduler and watchers in one thread, and the check of guarantee 6 on such a leader."""
+"""A leader in one thread that checks guarantee 1, and the check of guarantee 6 on such a leader."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from random import Random
-from typing import Any, Final, final
+from typing import Any, Final
 
-from orch.core.broker.apply import plan_command
-from orch.core.broker.queues import LeaderQueues
-from orch.core.broker.verify import verify_plan
 from orch.core.operations import Context, execute
-from orch.core.scheduling.evaluate import TRIES, Committed, Evaluator, Finish
-from orch.core.scheduling.views.view import ClusterView
+from orch.core.scheduling.one_thread import ConsecutiveIds, OneThreadLeader
 from orch.core.state.snapshot import Snapshot
 from orch.core.state.store import StateStore
 from orch.core.watchers import gc, nodes
 from orch.core.watchers.deployments import DeploymentWatcher
 from orch.core.watchers.drains import Drainer
-from orch.model.command import EvalUpdate, Event
+from orch.model.command import Event
 from orch.model.command_base import Command
-from orch.model.scheduling.bundle import EvalBundle
-from orch.model.scheduling.evaluation import Evaluation, Plan
+from orch.model.scheduling.evaluation import PlanResult
 from orch.model.values import MILLISECOND
 from orch.sim.checkers import Violation
 
@@ -30,52 +24,19 @@ MAX_ROUNDS: Final = 60
 JobKey = tuple[str, str]
 
 
-@final
-class Ids:
-    """Consecutive IDs. Unlike a closure, an instance can be pickled."""
-
-    def __init__(self) -> None:
-        self._last = 0
-
-    def __call__(self) -> str:
-        self._last += 1
-        return f"{self._last:08x}-0000-4000-9000-000000000000"
-
-
-class LoneLeader:
-    """The production control plane without Raft and actors. Time passes only when the caller sets `now`."""
+class LoneLeader(OneThreadLeader):
+    """Also watches deployments and drains, and reports a violated guarantee."""
 
     def __init__(self, store: StateStore, *, now: int) -> None:
-        self.store = store
-        self.view = ClusterView()
-        self.now = now
-        self.ids = Ids()
+        super().__init__(store, now=now, ids=ConsecutiveIds())
         self.is_busy = False
         """The schedulers take no evaluation."""
         self.elect()
 
-    @property
-    def state(self) -> Snapshot:
-        """The newest state."""
-        return self.store.snapshot()
-
     def elect(self) -> None:
         """Start a leader that knows only the store."""
-        self.queues = LeaderQueues(ids=self.ids, rng=Random(1))
-        self.queues.broker.on_timing = _ignore  # the default cannot be pickled
-        self.watchers = (DeploymentWatcher(ids=self.ids), Drainer(ids=self.ids))
-        for part in (self.queues, *self.watchers):
-            part.restore(self.state, now=self.now)
+        self.begin_term(DeploymentWatcher(ids=self.ids), Drainer(ids=self.ids))
         self.write(nodes.after_election(self.state, now=self.now, ids=self.ids))
-
-    def write(self, commands: Iterable[Command]) -> None:
-        """Apply commands, and show their events to the queues and the watchers."""
-        for command in tuple(commands):
-            events = self.store.apply(self.store.index + 1, command)
-            self._check_write(events)
-            self.queues.observe(events, self.state, now=self.now)
-            for watcher in self.watchers:
-                watcher.observe(events, now=self.now)
 
     def ask(self, operation: str, **arguments: Any) -> None:
         """Execute a user's request."""
@@ -97,46 +58,22 @@ class LoneLeader:
         """Do all that is due now. Raises: Violation if that never ends."""
         for _ in range(MAX_ROUNDS * max(len(self.state.rows("jobs")), 1)):
             index = self.store.index
-            self.write(filter(None, [self.queues.tick(self.state, now=self.now)]))
-            for watcher in self.watchers:
-                self.write(watcher.tick(self.state, now=self.now))
+            self.fire_timers()
             if not self.is_busy:
-                for evaluation, token in self.queues.broker.dequeue(tuple(TRIES), 1, now=self.now):
-                    self._schedule(evaluation, token)
+                self.evaluate_next()
             self._run_nodes()
             if self.store.index == index:
                 return
         raise Violation("guarantee 6", "the servers keep writing although no time passes")
 
-    def _schedule(self, evaluation: Evaluation, token: str) -> None:
-        self.view.apply(self.store.view_delta(self.view.index))
-        self._process(self.queues.bundle(self.state, evaluation, token), self.view)
+    def _apply(self, command: Command) -> Sequence[Event]:
+        events = super()._apply(command)
+        self._check_write(events)
+        return events
 
-    def _process(self, bundle: EvalBundle, view: ClusterView) -> None:
-        """Run a scheduler whose bundle and view may be out of date, and apply its plans."""
-        evaluation, token = bundle.eval, bundle.token
-        is_stale = bundle.index < self.store.index
-        evaluator = Evaluator(bundle, view, now=self.now, seed=token)
-        request = evaluator.begin()
-        while not isinstance(request, Finish):
-            if isinstance(request, Plan):
-                result = verify_plan(self.state, request)
-                if result.refresh_index and not is_stale:
-                    raise Violation("guarantee 1", "the plan applier rejects a plan that was made on the newest state")
-                self.write((plan_command(self.state, request, result, now=self.now, ids=self.ids),))
-                fresh = None
-                if result.refresh_index:
-                    view.apply(self.store.view_delta(view.index))
-                    fresh = self.queues.bundle(self.state, evaluation, token)
-                    is_stale = False
-                request = evaluator.resume(Committed(result=result, bundle=fresh))
-            else:
-                self.write((EvalUpdate(evals=request.evals),))
-                request = evaluator.resume()
-        if request.reblock:
-            self.queues.reblock(request.eval, token, now=self.now)
-        self.write((EvalUpdate(evals=(request.eval,)),))
-        self.queues.broker.ack(evaluation.id, token, now=self.now)
+    def _check_plan(self, result: PlanResult, *, is_stale: bool) -> None:
+        if result.refresh_index and not is_stale:
+            raise Violation("guarantee 1", "the plan applier rejects a plan that was made on the newest state")
 
     def _check_write(self, events: Sequence[Event]) -> None:
         """A subclass may check the events of each command."""
@@ -176,7 +113,3 @@ def compare_decisions(expected: set[str], actual: set[str], *, after: str) -> No
     if actual != expected:
         difference = f"gone: {sorted(expected - actual)}; new: {sorted(actual - expected)}"
         raise Violation("guarantee 6", f"after {after}, {difference}")
-
-
-def _ignore(*_: object) -> None:
-    pass

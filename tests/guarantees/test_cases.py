@@ -8,12 +8,12 @@ import pytest
 from msgspec.structs import replace
 
 from orch.core.broker.verify import verify_plan
+from orch.core.scheduling import one_thread
 from orch.core.state.workloads.outcome import job_outcome
 from orch.core.watchers import nodes
 from orch.model.allocs.alloc import COMPLETE
 from orch.model.scheduling.evaluation import Plan, PlanResult
 from orch.model.values import SECOND
-from orch.sim import lone_leader
 from tests.guarantees.properties import check_state, health
 from tests.support.checker.actions import play, started
 from tests.support.checker.scopes import JOB, SCOPES, SINGLE, WAITS, Scope
@@ -268,7 +268,7 @@ def test_a_late_plan_does_not_lose_work_that_a_returned_node_has_finished(monkey
     world.unreachable.add(alloc.node_id)
     world.miss_heartbeats()
     with monkeypatch.context() as patch, pytest.raises(InterruptedError):
-        patch.setattr(lone_leader, "verify_plan", return_first)
+        patch.setattr(one_thread, "verify_plan", return_first)
         world.settle()
     assert results[0].refresh_index and not (results[0].node_update or results[0].node_allocation)
     world.elect()

@@ -5,9 +5,10 @@ from collections import Counter
 from msgspec.structs import replace
 
 from orch.core.broker.verify import verify_plan
+from orch.core.scheduling import one_thread
 from orch.core.scheduling.evaluate import Evaluator
+from orch.core.watchers.nodes import miss_heartbeats
 from orch.model.values import SECOND
-from tests.support import small_world
 from tests.support.batch_world import HOUR, World, group
 
 ONCE = {"Attempts": 1, "Unlimited": False, "Interval": HOUR, "Delay": 5 * SECOND, "DelayFunction": "constant"}
@@ -46,7 +47,7 @@ def test_a_replacement_that_loses_a_plan_conflict_gains_no_attempt(monkeypatch):
         rejected.extend(result.rejected_nodes)
         return result
 
-    monkeypatch.setattr(small_world, "verify_plan", verify)
+    monkeypatch.setattr(one_thread, "verify_plan", verify)
     assert runs(world) == [2]
     assert rejected == ["gone"]
 
@@ -64,7 +65,7 @@ def test_a_failure_while_a_lost_allocation_may_still_run_gains_no_attempt():
     world.fail(failed)
     world.silent.add(lost.node_id)
     world.now += 10 * SECOND
-    world.write(small_world.nodes.miss_heartbeats(world.store.snapshot(), [lost.node_id], now=world.now, ids=world.ids))
+    world.write(miss_heartbeats(world.store.snapshot(), [lost.node_id], now=world.now, ids=world.ids))
     world.wait(300)
     (replacement,) = [one for one in world.live("bad") if one.name == failed.name]
     assert replacement.previous_allocation == failed.id
@@ -80,7 +81,7 @@ def test_a_scheduler_with_a_slow_clock_drops_no_replacement(monkeypatch):
     def slow(bundle, view, *, now, seed):
         return Evaluator(bundle, view, now=now - 10 * SECOND, seed=seed)
 
-    monkeypatch.setattr(small_world, "Evaluator", slow)
+    monkeypatch.setattr(one_thread, "Evaluator", slow)
     world.ask("node.eligibility", NodeID=node_id, Eligibility="eligible")
     assert runs(world) == [2, 2]
 
@@ -93,8 +94,8 @@ def test_a_failure_that_another_failures_follow_up_sees_first_is_replaced():
     world.fail(first)
     world.settle()
     world.now += 5 * SECOND
-    world.leadership.queues.tick(world.store.snapshot(), now=world.now)
-    ((follow_up, token),) = world.leadership.queues.broker.dequeue(("batch",), 1, now=world.now)
+    world.queues.tick(world.store.snapshot(), now=world.now)
+    ((follow_up, token),) = world.queues.broker.dequeue(("batch",), 1, now=world.now)
     world.fail(second)
     world.evaluate(follow_up, token)
     assert runs(world) == [2, 2]

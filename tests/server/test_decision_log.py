@@ -26,7 +26,7 @@ class Lines(list):
 
     def __init__(self, world):
         self._world = world
-        world.leadership.watchers += (self,)
+        world.watchers += (self,)
 
     def observe(self, events, *, now):
         view = self._world.store.snapshot()
@@ -114,7 +114,7 @@ def test_a_stop_and_garbage_collection(world):
     lines = Lines(world)
     world.ask("job.deregister", JobID="web")
     world.run(MINUTE)
-    world.leadership.watchers[3].force(world.store.snapshot(), now=world.now)
+    world.watchers[3].force(world.store.snapshot(), now=world.now)
     world.run(MINUTE)
     assert [one["job"] for one in lines.of("job stopped") + lines.of("job garbage-collected")] == ["web", "web"]
     assert sum(one["allocations"] for one in lines.of("garbage collection deleted records")) == 3

@@ -40,9 +40,9 @@ class World(SmallWorld):
         self.store.validate()
 
     def report(self) -> None:
-        leadership = self.leadership
+        queues = self.queues
         super().report()
-        if self.leadership is not leadership:  # the caller must not keep using the old leader's broker
+        if self.queues is not queues:  # the caller must not keep using the old leader's broker
             raise LeaderDied
 
     def submit(self, job_id: str, *groups: dict, more: dict[str, Any] | None = None, **options: Any) -> None:

@@ -9,7 +9,6 @@ from msgspec.structs import replace
 from orch.core.lifecycle.fake_nodes import fake_node
 from orch.core.operations.bootstrap import bootstrap
 from orch.core.operations.quota_spec import read_quota
-from orch.core.state.snapshot import Snapshot
 from orch.core.watchers import nodes
 from orch.model.allocs.alloc import Allocation
 from orch.model.command import EvalUpdate
@@ -41,10 +40,6 @@ class QuotaWorld(SmallWorld):
         self.write(bootstrap(self.state, now=self.now, ids=self.ids))
         for node in machines or (gpu_node(1), gpu_node(2)):
             self.add(node)
-
-    @property
-    def state(self) -> Snapshot:
-        return self.store.snapshot()
 
     def add(self, node: Node) -> None:
         self.write(nodes.register(self.state, node, now=self.now, ids=self.ids))

@@ -5,19 +5,15 @@ The leader can crash at every write: before the command is written, or right aft
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
-from itertools import count
+from collections.abc import Callable, Iterable, Sequence
 from random import Random
 from typing import Any, Final
 
-from orch.core.broker.apply import plan_command
-from orch.core.broker.queues import LeaderQueues
-from orch.core.broker.verify import verify_plan
 from orch.core.lifecycle.fake_nodes import FakeNodes, Script, fake_node
 from orch.core.operations import Context, execute
-from orch.core.scheduling.evaluate import Committed, CreateEvals, Evaluator
+from orch.core.scheduling.evaluate import TRIES
+from orch.core.scheduling.one_thread import ConsecutiveIds, OneThreadLeader
 from orch.core.scheduling.views.view import ClusterView
-from orch.core.state.snapshot import Snapshot
 from orch.core.state.store import StateStore
 from orch.core.watchers import clients, nodes
 from orch.core.watchers.deployments import DeploymentWatcher
@@ -26,82 +22,53 @@ from orch.core.watchers.gc import GarbageCollector
 from orch.core.watchers.heartbeats import Heartbeats
 from orch.core.watchers.periodic import PeriodicLauncher
 from orch.model.allocs.alloc import Allocation
-from orch.model.command import EvalUpdate, PurgedAllocsRelease
+from orch.model.command import Event, PurgedAllocsRelease
 from orch.model.command_base import Command
 from orch.model.errors import UserError
-from orch.model.jobs.job import BATCH, SERVICE, SYSBATCH, SYSTEM
-from orch.model.nodes.node import READY
 from orch.model.scheduling.bundle import NodeAllocs
-from orch.model.scheduling.evaluation import Plan
 from orch.model.values import SECOND
 
 START: Final = 1_700_000_000 * SECOND
-KINDS: Final = (SERVICE, BATCH, SYSTEM, SYSBATCH)
 
 
 class LeaderDied(Exception):
     """The leader crashed in the middle of its work."""
 
 
-class Harness:
-    """The in-memory state of one leader, all of which is lost when the leader crashes."""
-
-    def __init__(self, store: StateStore, now: int, ids: Callable[[], str]) -> None:
-        self.queues = LeaderQueues(ids=ids, rng=Random(1))
-        self.heartbeats = Heartbeats(rng=Random(2))
-        self.watchers = (
-            DeploymentWatcher(ids=ids),
-            Drainer(ids=ids),
-            PeriodicLauncher(ids=ids),
-            GarbageCollector(ids=ids),
-        )
-        self.restore(store.snapshot(), now)
-
-    def restore(self, snapshot: Snapshot, now: int) -> None:
-        """Rebuild the pending work from the state store."""
-        for part in (self.queues, self.heartbeats, *self.watchers):
-            part.restore(snapshot, now=now)
-
-
-class SmallWorld:
+class SmallWorld(OneThreadLeader):
     """Runs until idle. `dies_at` is the number of the write at which the leader crashes."""
 
     def __init__(self, size: int, *, dies_at: int = 0, before_writing: bool = False) -> None:
-        numbers = count(1)
-        self.ids = lambda: f"{next(numbers):08x}-0000-4000-9000-000000000000"
-        self.store, self.now, self.writes = StateStore(), START, 0
+        super().__init__(StateStore(), now=START, ids=ConsecutiveIds())
+        self.writes = 0
         self.dies_at, self.before_writing = 0, before_writing
         self.pretended = FakeNodes(Script(start_after=SECOND, run_for=10 * SECOND), Random(3))
         self.silent: set[str] = set()
         self.seen: Callable[[SmallWorld], None] = lambda _: None
-        self.leadership = Harness(self.store, self.now, self.ids)
+        self._start_leader()
         for number in range(1, size + 1):
-            node = fake_node(number)
-            self.write(nodes.register(self.store.snapshot(), node, now=self.now, ids=self.ids))
-            self.write(nodes.update_status(self.store.snapshot(), node.id, READY, now=self.now, ids=self.ids))
+            self.add_node(fake_node(number))
         self.writes, self.dies_at = 0, dies_at
 
     # --- writing --------------------------------------------------------------------------------------------------
 
-    def write(self, commands: Iterable[Command]) -> None:
-        """Write commands and notify the leader of each; the leader may crash at any of them."""
-        for command in tuple(commands):
-            self.writes += 1
-            dies = self.writes == self.dies_at
-            if dies and self.before_writing:
-                raise LeaderDied
-            try:
-                events = self.store.apply(self.store.index + 1, command)
-            except UserError as rejection:
-                events = rejection.events
-            self.seen(self)
-            if dies:
-                raise LeaderDied
-            self.leadership.queues.observe(events, self.store.snapshot(), now=self.now)
-            for watcher in self.leadership.watchers:
-                watcher.observe(events, now=self.now)
-            changed = [event.payload for event in events if isinstance(event.payload, Allocation) and not event.deleted]
-            self.tell_nodes(changed)
+    def _apply(self, command: Command) -> Sequence[Event]:
+        """The leader may crash at any command."""
+        self.writes += 1
+        dies = self.writes == self.dies_at
+        if dies and self.before_writing:
+            raise LeaderDied
+        try:
+            events = super()._apply(command)
+        except UserError as rejection:
+            events = rejection.events
+        self.seen(self)
+        if dies:
+            raise LeaderDied
+        return events
+
+    def _tell_nodes(self, events: Sequence[Event]) -> None:
+        self.tell_nodes(one.payload for one in events if isinstance(one.payload, Allocation) and not one.deleted)
 
     def tell_nodes(self, allocs: Iterable[Allocation]) -> None:
         """Send the nodes their allocations."""
@@ -124,9 +91,15 @@ class SmallWorld:
 
     def elect(self) -> None:
         """Elect a new leader, which knows only what is in the state store."""
-        self.leadership = Harness(self.store, self.now, self.ids)
+        self._start_leader()
         self.write(nodes.after_election(self.store.snapshot(), now=self.now, ids=self.ids))
         self.tell_nodes(self.store.snapshot().allocs())
+
+    def _start_leader(self) -> None:
+        kinds = (DeploymentWatcher, Drainer, PeriodicLauncher, GarbageCollector)
+        self.begin_term(*(kind(ids=self.ids) for kind in kinds))
+        self.heartbeats = Heartbeats(rng=Random(2))
+        self.heartbeats.restore(self.state, now=self.now)
 
     # --- time -----------------------------------------------------------------------------------------------------
 
@@ -145,22 +118,18 @@ class SmallWorld:
 
     def parts(self) -> tuple[Any, ...]:
         """All components that have timers."""
-        return (self.leadership.queues, self.leadership.heartbeats, *self.leadership.watchers, self.pretended)
+        return (self.queues, self.heartbeats, *self.watchers, self.pretended)
 
     def settle(self) -> None:
         """Process everything that is due now."""
-        harness = self.leadership
         for node in tuple(self.store.snapshot().nodes()):
             if node.id not in self.silent:
-                harness.heartbeats.hear(node.id, now=self.now)
-        if late := harness.heartbeats.silent(now=self.now):
+                self.heartbeats.hear(node.id, now=self.now)
+        if late := self.heartbeats.silent(now=self.now):
             self.write(nodes.miss_heartbeats(self.store.snapshot(), late, now=self.now, ids=self.ids))
-        if ended := harness.queues.tick(self.store.snapshot(), now=self.now):
-            self.write((ended,))
-        for watcher in harness.watchers:
-            self.write(watcher.tick(self.store.snapshot(), now=self.now))
+        self.fire_timers()
         self.report()
-        while given := harness.queues.broker.dequeue(KINDS, 1, now=self.now):
+        while given := self.queues.broker.dequeue(tuple(TRIES), 1, now=self.now):
             self.evaluate(*given[0])
 
     def report(self) -> None:
@@ -185,23 +154,4 @@ class SmallWorld:
         """Process one evaluation as a scheduler does."""
         view = ClusterView()
         view.apply(self.store.view_delta(0))
-        bundle = self.leadership.queues.bundle(self.store.snapshot(), evaluation, token)
-        evaluator = Evaluator(bundle, view, now=self.now, seed=token)
-        request = evaluator.begin()
-        while True:
-            match request:
-                case Plan():
-                    result = verify_plan(self.store.snapshot(), request)
-                    self.write((plan_command(self.store.snapshot(), request, result, now=self.now, ids=self.ids),))
-                    if result.refresh_index:
-                        bundle = self.leadership.queues.bundle(self.store.snapshot(), evaluation, token)
-                    request = evaluator.resume(Committed(result=result, bundle=bundle))
-                case CreateEvals(evals=evals):
-                    self.write((EvalUpdate(evals=evals),))
-                    request = evaluator.resume()
-                case finish:
-                    if finish.reblock:
-                        self.leadership.queues.reblock(finish.eval, token, now=self.now)
-                    self.write((EvalUpdate(evals=(finish.eval,)),))
-                    self.leadership.queues.broker.ack(evaluation.id, token, now=self.now)
-                    return
+        self._process(self.queues.bundle(self.state, evaluation, token), view)

@@ -89,7 +89,7 @@ class VirtualCluster(VirtualTime):
         if (spec := self.state.job_of(alloc)) is not None:
             self.on_start(alloc, _seconds(spec.task_groups[0]))
 
-    def on_planned(self, result: PlanResult) -> None:
+    def _check_plan(self, result: PlanResult, *, is_stale: bool) -> None:
         assert not result.refresh_index, "the only scheduler made a plan that does not fit"
 
     def ask(self, operation: str, **arguments: Any) -> None:

@@ -15,6 +15,7 @@
           gpu_choice.py             whole cards before lesser GPUs, and one vendor for a gang
           extras.py                 a share of the host, and a gang's RDMA adapters, once the nodes are chosen
 
+    one_thread.py    a leader and its scheduler in one thread, for the forecast and the simulators
     views/           the cluster as columns, and the cluster with the plan so far applied
     feasibility/     whether a group may run on a node: constraints, drivers, volumes
     assignment/      which ports, devices, GPU shares and cores an allocation gets

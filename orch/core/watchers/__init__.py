@@ -26,6 +26,7 @@ leader that is still to be applied would be decided a second time.
 - `periodic.py`: periodic launches
 - `dispatch.py`: dispatch of parameterized jobs
 - `root_keys.py`: the activation of prepublished root keys
+- `watcher.py`: the methods that a leader calls on each watcher
 - `gc.py`: garbage collection
 - `retention.py`: the terminal records that schedulers still need
 - `calls.py`: which worker of a `map` makes which call; claims and outcomes are logged as run data

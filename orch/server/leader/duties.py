@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import Final, Protocol, final
+from typing import Final, final
 
 from orch.common.telemetry import Telemetry
 from orch.core.state.snapshot import Snapshot
+from orch.core.watchers.watcher import Watcher
 from orch.model.command import Event
 from orch.model.command_base import Command
 from orch.model.util.backoff import Backoff
@@ -15,15 +16,6 @@ from orch.model.values import MINUTE, SECOND
 PAUSE: Final = SECOND
 """How long a watcher is not ticked after a fault. Its commands in flight are applied meanwhile."""
 LONGEST_BACKOFF: Final = MINUTE
-
-
-class Watcher(Protocol):
-    """The methods that `orch.core.watchers` describes."""
-
-    def restore(self, snapshot: Snapshot, *, now: int) -> None: ...
-    def observe(self, events: Iterable[Event], *, now: int) -> None: ...
-    def tick(self, snapshot: Snapshot, *, now: int) -> Iterable[Command]: ...
-    def next_wake(self) -> int | None: ...
 
 
 @final

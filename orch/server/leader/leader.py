@@ -33,6 +33,7 @@ from orch.core.watchers.heartbeats import Heartbeats, has_left
 from orch.core.watchers.periodic import PeriodicLauncher
 from orch.core.watchers.root_keys import KeyPublisher
 from orch.core.watchers.variable_locks import LockKeeper
+from orch.core.watchers.watcher import Watcher
 from orch.model.command import EvalUpdate, Event
 from orch.model.command_base import Command
 from orch.model.errors import NotFound, NotHeld, OrchError, SystemFailure
@@ -44,7 +45,7 @@ from orch.server.broker import broker_name
 from orch.server.consensus.replica import Applied, Replica
 from orch.server.leader.broker_link import BrokerLink
 from orch.server.leader.csi_rpc import CSIRPC
-from orch.server.leader.duties import Duty, Watcher
+from orch.server.leader.duties import Duty
 from orch.server.leader.leader_metrics import leader_measures, time_evaluation
 from orch.server.leader.lost_hosts import LostHosts
 from orch.server.leader.plan_apply import PlanApplier

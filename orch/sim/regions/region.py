@@ -3,37 +3,29 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable
-from itertools import count
+from collections.abc import Callable, Sequence
 from random import Random
 from typing import Final, final
 
 from msgspec.structs import replace
 
-from orch.core.broker.apply import plan_command
-from orch.core.broker.queues import LeaderQueues
-from orch.core.broker.verify import verify_plan
 from orch.core.lifecycle.fake_nodes import FakeNodes, Script, fake_node
 from orch.core.operations import Context, Settings
 from orch.core.operations.multiregion import offers
 from orch.core.operations.multiregion.driver import Driver
 from orch.core.operations.multiregion.messages import Call, region_operation
-from orch.core.scheduling.evaluate import Committed, CreateEvals, Evaluator
-from orch.core.scheduling.views.view import ClusterView
-from orch.core.state.snapshot import Snapshot
+from orch.core.scheduling.one_thread import ConsecutiveIds, OneThreadLeader
 from orch.core.state.store import StateStore
-from orch.core.watchers import clients, nodes
+from orch.core.watchers import clients
 from orch.core.watchers.deployments import DeploymentWatcher
 from orch.model.allocs.alloc import Allocation
-from orch.model.command import EvalUpdate, Event
+from orch.model.command import Event
 from orch.model.command_base import Command
 from orch.model.encoding.codec import together
 from orch.model.errors import NoLeader, OrchError, UserError
-from orch.model.jobs.job import BATCH, SERVICE, Job
-from orch.model.nodes.node import READY
+from orch.model.jobs.job import Job
 from orch.model.regions.multiregion import Report
 from orch.model.scheduling.bundle import NodeAllocs
-from orch.model.scheduling.evaluation import Evaluation, Plan
 from orch.model.values import SECOND
 
 Respond = Callable[[Report | OrchError], None]
@@ -43,43 +35,33 @@ START_ERROR: Final = "start_error"
 
 
 @final
-class Region:
+class Region(OneThreadLeader):
     """One simulated region, whose log commits after a delay.
 
     `term` counts leader changes. `clock` is this region's time, which may be skewed.
     """
 
     def __init__(self, name: str, clock: Callable[[], int], on_write: Callable[[Region], None]) -> None:
+        super().__init__(StateStore(), now=clock(), ids=ConsecutiveIds())
         self.name, self.term, self.clock = name, 0, clock
-        self.store = StateStore()
         self._on_write: Callable[[Region], None] = lambda _: None
-        numbers = count(1)
-        self._ids = lambda: f"{next(numbers):08x}-0000-4000-9000-000000000000"
         self._nodes = FakeNodes(Script(start_after=SECOND // 2), Random(name))
-        self._view = ClusterView()
         self._uncommitted: deque[tuple[Command, Report, Respond]] = deque()
+        self._rejection: UserError | None = None
+        """Why the store has rejected the last command, if it has."""
         self.elect(0)
         for number in range(1, NODES + 1):
-            node = fake_node(number)
-            self._write(nodes.register(self.state, node, now=clock(), ids=self._ids))
-            self._write(nodes.update_status(self.state, node.id, READY, now=clock(), ids=self._ids))
+            self.add_node(fake_node(number))
         self._on_write = on_write
-
-    @property
-    def state(self) -> Snapshot:
-        """The committed state."""
-        return self.store.snapshot()
 
     def elect(self, surviving: int) -> None:
         """Change the leader. The first `surviving` uncommitted entries commit, but their callers get no response."""
+        self.now = self.clock()
         pending, self._uncommitted = self._uncommitted, deque()
-        self._write(command for command, _, _ in list(pending)[:surviving])
+        self.write(command for command, _, _ in list(pending)[:surviving])
         self.term += 1
         self.driver = Driver(self.name)
-        self._queues = LeaderQueues(ids=self._ids, rng=Random(self.term))
-        self._watcher = DeploymentWatcher(ids=self._ids)
-        for part in (self._queues, self._watcher):
-            part.restore(self.state, now=self.clock())
+        self.begin_term(DeploymentWatcher(ids=self.ids), seed=self.term)
         for _, _, respond in pending:
             respond(NoLeader())
 
@@ -87,7 +69,7 @@ class Region:
 
     def receive(self, call: Call, respond: Respond) -> None:
         """Decide a call on the committed state, without the per-job lock, as after a timeout. `commit` writes it."""
-        context = Context(now=self.clock(), ids=self._ids, settings=Settings.of({"region": self.name}))
+        context = Context(now=self.clock(), ids=self.ids, settings=Settings.of({"region": self.name}))
         message = call.message
         if call.operation in (offers.PROBE, offers.OFFER):
             fit = offers.measure_begin(self.state, message, context)
@@ -106,59 +88,37 @@ class Region:
 
     def commit(self) -> None:
         """Commit the log, and respond to the callers."""
+        self.now = self.clock()
         while self._uncommitted:
             command, report, respond = self._uncommitted.popleft()
-            respond(self._write((command,)) or report)
+            self.write((command,))
+            respond(self._rejection or report)
 
-    def _write(self, commands: Iterable[Command]) -> UserError | None:
-        rejection = None
-        for command in tuple(commands):
-            try:
-                events = self.store.apply(self.store.index + 1, command)
-            except UserError as error:
-                events, rejection = tuple(one for one in error.events if isinstance(one, Event)), error
-            self._on_write(self)
-            self._queues.observe(events, self.state, now=self.clock())
-            self._watcher.observe(events, now=self.clock())
-            allocs = tuple(one.payload for one in events if isinstance(one.payload, Allocation) and not one.deleted)
-            jobs = {(job.id, job.version): job for job in map(self.state.job_of, allocs) if job is not None}
-            self._nodes.sync(NodeAllocs(allocs=allocs, jobs=tuple(map(_as_run, jobs.values()))), now=self.clock())
-        return rejection
+    def _apply(self, command: Command) -> Sequence[Event]:
+        self._rejection = None
+        try:
+            events = super()._apply(command)
+        except UserError as error:
+            self._rejection = error
+            events = tuple(one for one in error.events if isinstance(one, Event))
+        self._on_write(self)
+        return events
 
     # --- the leader's and the nodes' own work ------------------------------------------------------------------------
 
     def work(self) -> None:
         """Do all that is due in this region."""
-        now = self.clock()
-        if (ended := self._queues.tick(self.state, now=now)) is not None:
-            self._write((ended,))
-        self._write(self._watcher.tick(self.state, now=now))
-        for report in self._nodes.reports(now=now, limit=1000):
-            self._write(clients.update_allocs(self.state, report.node_id, (report,), now=now, ids=self._ids))
-        while given := self._queues.broker.dequeue((SERVICE, BATCH), 1, now=now):
-            self._evaluate(*given[0])
+        self.now = self.clock()
+        self.fire_timers()
+        for report in self._nodes.reports(now=self.now, limit=1000):
+            self.write(clients.update_allocs(self.state, report.node_id, (report,), now=self.now, ids=self.ids))
+        while self.evaluate_next():
+            pass
 
-    def _current_view(self) -> ClusterView:
-        self._view.apply(self.store.view_delta(self._view.index))
-        return self._view
-
-    def _evaluate(self, evaluation: Evaluation, token: str) -> None:
-        now = self.clock()
-        bundle = self._queues.bundle(self.state, evaluation, token)
-        evaluator = Evaluator(bundle, self._current_view(), now=now, seed=token)
-        request = evaluator.begin()
-        while isinstance(request, Plan | CreateEvals):
-            if isinstance(request, CreateEvals):
-                self._write((EvalUpdate(evals=request.evals),))
-                request = evaluator.resume()
-                continue
-            result = verify_plan(self.state, request)
-            self._write((plan_command(self.state, request, result, now=now, ids=self._ids),))
-            request = evaluator.resume(Committed(result=result, bundle=bundle))
-        if request.reblock:
-            self._queues.reblock(request.eval, token, now=now)
-        self._write((EvalUpdate(evals=(request.eval,)),))
-        self._queues.broker.ack(evaluation.id, token, now=now)
+    def _tell_nodes(self, events: Sequence[Event]) -> None:
+        allocs = tuple(one.payload for one in events if isinstance(one.payload, Allocation) and not one.deleted)
+        jobs = {(job.id, job.version): job for job in map(self.state.job_of, allocs) if job is not None}
+        self._nodes.sync(NodeAllocs(allocs=allocs, jobs=tuple(map(_as_run, jobs.values()))), now=self.now)
 
 
 def _as_run(job: Job) -> Job:

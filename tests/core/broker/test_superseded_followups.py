@@ -47,7 +47,7 @@ def followup_of(world: World, alloc: Allocation) -> Evaluation:
 
 def supersede(world: World, followup: Evaluation) -> None:
     """The follow-up becomes due while a scheduler holds the job, and a newer evaluation waits too."""
-    broker = world.leadership.queues.broker
+    broker = world.queues.broker
     world.now = followup.wait_until - 2 * SECOND
     world.ask("job.evaluate", Namespace="default", JobID="web")
     ((held, token),) = broker.dequeue(("service",), 1, now=world.now)
@@ -60,7 +60,7 @@ def supersede(world: World, followup: Evaluation) -> None:
 
 def run_ahead_of_the_cancellation(world: World, *, lag: int) -> None:
     """Run the newer evaluation on a scheduler whose clock is behind."""
-    ((newer, token),) = world.leadership.queues.broker.dequeue(("service",), 1, now=world.now)
+    ((newer, token),) = world.queues.broker.dequeue(("service",), 1, now=world.now)
     world.now -= lag
     world.evaluate(newer, token)
     world.now += lag
@@ -110,7 +110,7 @@ def test_a_scheduler_with_a_slow_clock_drops_no_replacement(fate: str, is_cancel
     assert world.store.snapshot().alloc(alloc.id).client_status == fate
     supersede(world, followup_of(world, alloc))
     if is_cancelled_first:
-        world.write((world.leadership.queues.tick(world.store.snapshot(), now=world.now),))
+        world.write((world.queues.tick(world.store.snapshot(), now=world.now),))
     run_ahead_of_the_cancellation(world, lag=5 * SECOND)
     world.wait(60)
     assert is_replaced(world, alloc)

@@ -133,7 +133,7 @@ def test_a_scoped_evaluation_has_the_result_of_a_full_evaluation(monkeypatch, fi
 def test_the_plans_of_a_system_job_have_a_bounded_number_of_nodes(monkeypatch, size):
     monkeypatch.setattr(plan_parts, "MAX_NODES", 10)
     cluster, results = VirtualCluster((*map(machine, range(size)), machine(size, cpu=100))), []
-    monkeypatch.setattr(cluster, "on_planned", results.append)
+    monkeypatch.setattr(cluster, "_check_plan", lambda result, **_: results.append(result))
     attempts = count_calls(monkeypatch, evaluate, "plan_parts")
     cluster.submit(agent(Update={"MaxParallel": 1}))
     assert [len(result.node_allocation) for result in results[: size // 10 + 1]] == [10] * (size // 10) + [5]

@@ -10,7 +10,7 @@ import pytest
 
 from orch.model.values import MINUTE, SECOND
 from tests.support.service_jobs import job, live
-from tests.support.small_world import Harness, SmallWorld
+from tests.support.small_world import SmallWorld
 
 
 def never_fewer_than(number: int) -> Callable[[SmallWorld], None]:
@@ -115,6 +115,6 @@ def test_a_scenario_survives_leader_death_on_the_other_side_of_each_write(story:
 
 
 def test_a_leader_that_does_not_restore_its_watchers_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Harness, "restore", lambda self, snapshot, now: self.heartbeats.restore(snapshot, now=now))
+    monkeypatch.setattr(SmallWorld, "_restore", lambda _: None)
     with pytest.raises(AssertionError, match="the leader died"):
         check_deaths(rolls_out, parity=0)

@@ -6,34 +6,24 @@ start and stop tasks instantly, and the caller says how long each allocation run
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Sequence
 from heapq import heappop, heappush
 from itertools import count
-from random import Random
-from typing import Final
 
 from msgspec.structs import replace
 
-from orch.core.broker.apply import plan_command
-from orch.core.broker.queues import LeaderQueues
-from orch.core.broker.verify import verify_plan
-from orch.core.scheduling.evaluate import Committed, CreateEvals, Evaluator
-from orch.core.scheduling.views.view import ClusterView
-from orch.core.state.snapshot import Snapshot
+from orch.core.scheduling.one_thread import OneThreadLeader
 from orch.core.state.store import StateStore
-from orch.core.watchers import clients, nodes
+from orch.core.watchers import clients
 from orch.model.allocs.alloc import COMPLETE, FAILED, PENDING, RUNNING, TASK_DEAD, Allocation, TaskState
-from orch.model.command import EvalUpdate, PurgedAllocsRelease
-from orch.model.command_base import Command
-from orch.model.jobs.job import BATCH, SERVICE, SYSBATCH, SYSTEM, TaskGroup
-from orch.model.nodes.node import READY, Node, is_unreachable
-from orch.model.scheduling.evaluation import Evaluation, Plan, PlanResult
+from orch.model.command import Event, PurgedAllocsRelease
+from orch.model.jobs.job import TaskGroup
+from orch.model.nodes.node import is_unreachable
+from orch.model.scheduling.evaluation import Evaluation
 from orch.model.tenants.quota import holds_capacity
 
-TYPES: Final = (SERVICE, BATCH, SYSTEM, SYSBATCH)
 
-
-class VirtualTime:
+class VirtualTime(OneThreadLeader):
     """One leader and one scheduler, which take over `store` at `now`. Scheduling takes no virtual time (stateful).
 
     `run_time` gives the ns after which a group's allocation succeeds, or 0 if it runs until it is stopped.
@@ -41,11 +31,9 @@ class VirtualTime:
 
     def __init__(self, store: StateStore, *, now: int, run_time: Callable[[TaskGroup], int]) -> None:
         numbers = count(1)
-        self.ids: Callable[[], str] = lambda: f"{next(numbers):08x}-0000-4000-9000-{store.index:012x}"
-        self.store, self.now = store, now
+        super().__init__(store, now=now, ids=lambda: f"{next(numbers):08x}-0000-4000-9000-{store.index:012x}")
         self.evaluations = 0
         self._run_time = run_time
-        self._view = ClusterView()
         self._reports: list[tuple[int, tuple[str, str, str, int], str, str]] = []
         self.elect()
         for alloc in store.snapshot().allocs():
@@ -54,44 +42,26 @@ class VirtualTime:
                 self._plan_end(alloc, since=min(starts, default=alloc.create_time or now))
 
     @property
-    def state(self) -> Snapshot:
-        """The current state."""
-        return self.store.snapshot()
-
-    @property
     def has_reports(self) -> bool:
         """Whether a node will report anything."""
         return bool(self._reports or self.state.purged_allocs())
 
     def elect(self) -> None:
         """Replace the leader with a leader that knows only the state."""
-        self.queues = LeaderQueues(ids=self.ids, rng=Random(1))
-        self.queues.restore(self.state, now=self.now)
+        self.begin_term()
 
-    def add_node(self, node: Node) -> None:
-        """Register a node and make it ready."""
-        self.write(nodes.register(self.state, node, now=self.now, ids=self.ids))
-        self.write(nodes.update_status(self.state, node.id, READY, now=self.now, ids=self.ids))
-
-    def write(self, commands: Iterable[Command]) -> None:
-        """Apply commands, and let the leader and the nodes follow them."""
-        for command in commands:
-            events = self.store.apply(self.store.index + 1, command)
-            self.queues.observe(events, self.state, now=self.now)
-            for event in events:
-                if not isinstance(alloc := event.payload, Allocation) or alloc.is_client_terminal:
-                    continue
-                if alloc.is_server_terminal:
-                    self._plan_end(alloc, since=self.now)
-                elif not alloc.awaits_quota and (event.previous is None or event.previous.awaits_quota):
-                    self._plan_end(alloc, since=self.now)
-                    self.on_started(alloc)
+    def _tell_nodes(self, events: Sequence[Event]) -> None:
+        for event in events:
+            if not isinstance(alloc := event.payload, Allocation) or alloc.is_client_terminal:
+                continue
+            if alloc.is_server_terminal:
+                self._plan_end(alloc, since=self.now)
+            elif not alloc.awaits_quota and (event.previous is None or event.previous.awaits_quota):
+                self._plan_end(alloc, since=self.now)
+                self.on_started(alloc)
 
     def on_started(self, alloc: Allocation) -> None:
         """A node starts a new allocation now. For subclasses."""
-
-    def on_planned(self, result: PlanResult) -> None:
-        """The leader has checked a plan. For subclasses."""
 
     def _plan_end(self, alloc: Allocation, *, since: int) -> None:
         if alloc.is_terminal:
@@ -130,36 +100,8 @@ class VirtualTime:
         self.now = max(self.now, min(time for time in due if time is not None))
         while self._reports and self._reports[0][0] <= self.now:
             self.report(*heappop(self._reports)[2:])
-        if (ended := self.queues.tick(self.state, now=self.now)) is not None:
-            self.write((ended,))
+        self.fire_timers()
 
-    def evaluate_next(self) -> bool:
-        """Process one evaluation. Returns whether the broker had one."""
-        given = self.queues.broker.dequeue(TYPES, now=self.now)
-        if given:
-            self._evaluate(*given[0])
-        return bool(given)
-
-    def _evaluate(self, evaluation: Evaluation, token: str) -> None:
+    def _schedule(self, evaluation: Evaluation, token: str) -> None:
         self.evaluations += 1
-        self._view.apply(self.store.view_delta(self._view.index))
-        evaluator = Evaluator(self.queues.bundle(self.state, evaluation, token), self._view, now=self.now, seed=token)
-        request = evaluator.begin()
-        while True:
-            match request:
-                case Plan():
-                    result = verify_plan(self.state, request)
-                    self.on_planned(result)
-                    self.write((plan_command(self.state, request, result, now=self.now, ids=self.ids),))
-                    bundle = None
-                    if result.refresh_index:
-                        self._view.apply(self.store.view_delta(self._view.index))
-                        bundle = self.queues.bundle(self.state, evaluation, token)
-                    request = evaluator.resume(Committed(result=result, bundle=bundle))
-                case CreateEvals(evals=evals):
-                    self.write((EvalUpdate(evals=evals),))
-                    request = evaluator.resume()
-                case finish:
-                    self.write((EvalUpdate(evals=(finish.eval,)),))
-                    self.queues.broker.ack(evaluation.id, token, now=self.now)
-                    return
+        super()._schedule(evaluation, token)

@@ -60,7 +60,7 @@ class World(QuotaWorld):
     def victims(self) -> list[str]:
         return sorted(alloc.job_id for alloc in self.state.allocs() if alloc.desired_status == EVICT)
 
-    def view(self) -> ClusterView:
+    def fresh_view(self) -> ClusterView:
         view = ClusterView()
         view.apply(self.store.view_delta(0))
         return view
@@ -71,11 +71,11 @@ class World(QuotaWorld):
         job = self.state.job("team", name)
         assert job is not None
         bundle = dry_run.prepare_run(self.state, job, Context(now=self.now, ids=self.ids))
-        return attempt_of(bundle, self.view(), now=self.now).plan
+        return attempt_of(bundle, self.fresh_view(), now=self.now).plan
 
     def evaluate(self, evaluation: Evaluation, token: str) -> None:
         """Also asserts that the plan applier accepts each plan."""
-        plan = attempt_of(self.leadership.queues.bundle(self.state, evaluation, token), self.view(), now=self.now).plan
+        plan = attempt_of(self.queues.bundle(self.state, evaluation, token), self.fresh_view(), now=self.now).plan
         result = verify_plan(self.state, plan)
         assert not result.rejected_nodes
         assert QuotaAdmission().admits(plan.namespace, result, self.state)
@@ -237,7 +237,7 @@ def test_a_reservation_does_not_delay_a_replica() -> None:
     world.declare()
     world.train("run")
     world.train("large", 2, YieldToEndpoints=False)
-    assert world.leadership.queues.waiting.has_reservations
+    assert world.queues.waiting.has_reservations
     world.scale(2)
     assert (len(world.live("chat")), world.victims()) == (2, ["run"])
 

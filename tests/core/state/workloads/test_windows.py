@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from orch.core.broker.loads import NodeLoads
 from orch.core.broker.queues import LeaderQueues
 from orch.core.broker.verify import verify_plan
+from orch.core.scheduling import one_thread
 from orch.core.scheduling.generic import attempt_generic
 from orch.core.state.workloads.bundles import eval_bundle
 from orch.core.state.workloads.windows import slot_windows
@@ -30,7 +31,6 @@ from orch.model.volumes.volume import (
     HostVolume,
     VolumeCapability,
 )
-from orch.sim import lone_leader
 from tests.support.broker_cluster import Cluster, make_alloc, make_eval, make_job, make_node
 from tests.support.checker.actions import actions
 from tests.support.checker.scopes import JOB, WAITS, Scope
@@ -185,7 +185,7 @@ def test_a_finished_writer_of_a_csi_volume_is_still_known_as_the_jobs_own(omitte
 def lines_for_exits(world, count, endings, monkeypatch):
     """The lines of orch that run for eight exits in the middle of a job, and for the reschedules that follow."""
     loads = NodeLoads()  # as in the plan applier
-    monkeypatch.setattr(lone_leader, "verify_plan", partial(verify_plan, loads=loads))
+    monkeypatch.setattr(one_thread, "verify_plan", partial(verify_plan, loads=loads))
     world._check_write = lambda events: loads.observe(events, world.state)
     world.submit(count)
     for number in range(count // 2):
