@@ -126,11 +126,7 @@ class Server:
 
     def spawn(self, fault: str, loop: Loop) -> None:
         """Run a loop until the server closes. An exception is counted under the name `fault`, and restarts the loop."""
-        self.keep([asyncio.create_task(self.replica.telemetry.supervised(fault, loop))])
-
-    def keep(self, tasks: list[asyncio.Task[None]]) -> None:
-        """End these tasks when the server closes."""
-        self._tasks += tasks
+        self._tasks.append(asyncio.create_task(self.replica.telemetry.supervised(fault, loop)))
 
     def start(self, replica: Replica) -> None:
         """Build the parts that need the replica, and join the cluster."""
@@ -423,8 +419,12 @@ class Server:
                 for command in self.upgrades.repairs():
                     self.replica.offer(command)
             if active_key(self.state()) is None:
-                self.keep([asyncio.create_task(self._make_first_key())])
+                self.spawn("server", self._make_first_key)
 
     async def _make_first_key(self) -> None:
+        if (
+            active_key(self.state()) is not None
+        ):  # after a fault, another leader may have been first
+            return
         with suppress(OrchError):  # the next leader retries
             await self.secrets.make_key(self.replica)

@@ -51,7 +51,7 @@ class Hosts:
         server = self.cluster.start_server(number, self._voters)
         if number == 1:
             port = free_port()
-            server.keep([asyncio.create_task(serve(server, "127.0.0.1", port))])
+            server.spawn("server", partial(serve, server, "127.0.0.1", port))
             await until(lambda: _listens(port))
             self.cluster.address = f"http://127.0.0.1:{port}"
             self._monkeypatch.setenv("ORCH_ADDR", self.cluster.address)

@@ -8,6 +8,7 @@ import os
 import signal
 import subprocess
 import sys
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -73,7 +74,7 @@ def test_a_server_reports_missing_tls_files_and_listens_once_they_exist(
             server = cluster.server
             server.settings = {**server.settings, **options}
             settings = ServerSettings(id=1, data_dir="", http_port=port, options=options)
-            server.keep([asyncio.create_task(listen(server, settings))])
+            server.spawn("server", partial(listen, server, settings))
             await until(lambda: "cannot serve TLS: tls.key_file" in server.trouble)
             away.rename(key)
             await until(lambda: server.tunnels.is_open)

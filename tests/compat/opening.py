@@ -7,6 +7,7 @@ import subprocess
 import sys
 import threading
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -65,7 +66,7 @@ async def start_server(cluster, options):
     cluster.address = f"http://127.0.0.1:{port}"
     server = cluster.start_server(1, options={"acl_enabled": "1", "job_gc_threshold": FOREVER, **options})
     server.regions.links.route = lambda address: f"127.0.0.1:{closed_port}"  # the fixture's other region
-    server.keep([asyncio.create_task(serve(server, "127.0.0.1", port))])
+    server.spawn("server", partial(serve, server, "127.0.0.1", port))
     start_duties(
         server, [duty for duty in OPTIONAL if duty is not serve_endpoints]
     )  # an ingress would outlive the test

@@ -4,6 +4,7 @@ import asyncio
 import sqlite3
 import urllib.request
 from contextlib import asynccontextmanager, closing
+from functools import partial
 
 import pytest
 
@@ -77,7 +78,7 @@ async def upgraded(fixtures, directory):
     try:
         server = cluster.start_server(1, options={"acl_enabled": "1", "job_gc_threshold": "876000h"})
         server.regions.links.route = lambda address: f"127.0.0.1:{closed_port}"  # the fixture's other region
-        server.keep([asyncio.create_task(serve(server, "127.0.0.1", port))])
+        server.spawn("server", partial(serve, server, "127.0.0.1", port))
         await until(lambda: _listens(port) and server.replica.is_leader)
         cluster.start_node("n1", node_class="upgraded", options={"driver.denylist": "docker,podman,java,qemu,exec"})
         await until(lambda: [one.node_class for one in server.state().nodes()] == ["upgraded"])

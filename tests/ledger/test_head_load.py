@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
+from functools import partial
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -28,7 +28,7 @@ async def test_the_leader_ends_the_agent_of_a_host_that_is_gone(
     monkeypatch.setattr(ray_launcher, "HOST_POLL_SECONDS", 0.01)
     async with local_cluster(tmp_path, nodes=0) as cluster:
         watcher = host_watcher.HostWatcher(Mock(), cluster.server.names, cluster.server.state)
-        cluster.server.keep([asyncio.create_task(watcher.run(lambda: True))])
+        cluster.server.spawn("hosts", partial(watcher.run, lambda: True))
         await until(lambda: visit.called)  # visits follow the sweep
     assert actors == {"server-1", "node-here"}
 

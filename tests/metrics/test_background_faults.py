@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -135,8 +135,10 @@ async def test_the_host_watcher_and_the_autoscalers_demand_survive_faults(
     server = probe.cluster.server
     listed = calls_after_fault(monkeypatch, supervisor, "hosts", without_ray)
     refreshed = calls_after_fault(monkeypatch, autoscaler._RayCluster, "refresh", without_ray)
-    watching = watch_hosts(ClusterSettings(), server.names, lambda: True, "", server.state, server.replica.telemetry)
-    server.keep([asyncio.create_task(watching)])
+    watching = partial(
+        watch_hosts, ClusterSettings(), server.names, lambda: True, "", server.state, server.replica.telemetry
+    )
+    server.spawn("hosts", watching)
     await until(lambda: len(listed) > 1 and len(refreshed) > 1)
     await probe.sees({"orch.leader.faults": 2}, duty="hosts")  # Ray's outage is no fault
     assert is_logged(caplog)

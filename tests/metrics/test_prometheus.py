@@ -9,6 +9,7 @@ import shutil
 import subprocess
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -108,7 +109,7 @@ async def test_alerts_fire_and_every_query_has_data(
     FakeNvml(tmp_path / "nvml", 2).load(monkeypatch)
     cluster, ports = probe.cluster, {2: free_port(), 3: free_port()}
     for server_id, port in ports.items():
-        cluster.servers[server_id].keep([asyncio.create_task(serve(cluster.servers[server_id], "127.0.0.1", port))])
+        cluster.servers[server_id].spawn("server", partial(serve, cluster.servers[server_id], "127.0.0.1", port))
     targets = [cluster.address.removeprefix("http://"), *(f"127.0.0.1:{port}" for port in ports.values())]
 
     async with prometheus(tmp_path / "prometheus", targets) as query:

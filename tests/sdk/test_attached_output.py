@@ -6,6 +6,7 @@ import os
 import subprocess
 import sys
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -86,7 +87,7 @@ def test_output_continues_after_restarts_of_the_agent_and_the_server(running, tm
 
     async def start_server():
         server = local.start_server(server_id, (1, 2, 3), options={"acl_enabled": "1"})
-        server.keep([asyncio.create_task(serve(server, "127.0.0.1", port))])
+        server.spawn("server", partial(serve, server, "127.0.0.1", port))
 
     with attached(tmp_path, running.address, running.cluster.client.token) as process:
         runner = max(local.nodes["n1"].client.runners(), key=lambda runner: runner.alloc.create_index)

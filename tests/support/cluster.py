@@ -9,6 +9,7 @@ import zlib
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any
@@ -175,7 +176,7 @@ async def local_cluster(
             cluster.start_node(f"n{number + 1}", **node)
         if http:
             port = free_port()
-            cluster.servers[1].keep([asyncio.create_task(serve(cluster.servers[1], "127.0.0.1", port))])
+            cluster.servers[1].spawn("server", partial(serve, cluster.servers[1], "127.0.0.1", port))
             cluster.address = f"http://127.0.0.1:{port}"
             await until(lambda: _listens(port))
         await until(lambda: cluster.server.state().cluster_id)  # a leader is elected

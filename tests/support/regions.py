@@ -72,7 +72,7 @@ class World:
             options=self.options[name],
         )  # fmt: skip
         server.regions.links.route = partial(self._route, name)
-        server.keep([asyncio.create_task(serve(server, "127.0.0.1", port))])
+        server.spawn("server", partial(serve, server, "127.0.0.1", port))
         return server
 
     def api(self, name: str, server_id: int = 1) -> str:

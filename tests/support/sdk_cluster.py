@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import threading
 from contextlib import AsyncExitStack
+from functools import partial
 
 import orch
 from orch.server.api.http.server import serve
@@ -35,7 +36,7 @@ class Running:
         self.local = await self._stack.enter_async_context(started)
         ports = {server.id: free_port() for server in self.local.servers.values()}
         for server in self.local.servers.values():
-            server.keep([asyncio.create_task(serve(server, "127.0.0.1", ports[server.id]))])
+            server.spawn("server", partial(serve, server, "127.0.0.1", ports[server.id]))
         await until(lambda: all(map(_listens, ports.values())))
         self.follower = next(server for server in self.local.servers.values() if not server.replica.is_leader)
         return f"http://127.0.0.1:{ports[self.follower.id]}"

@@ -7,6 +7,7 @@ import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -99,7 +100,7 @@ async def secured_follower(directory: Path, nodes: int = 0, **options: str) -> A
             free_port(),
             asyncio.Event(),
         )
-        follower.keep([asyncio.create_task(serve(follower, "127.0.0.1", port, on_open=is_open.set))])
+        follower.spawn("server", partial(serve, follower, "127.0.0.1", port, on_open=is_open.set))
         await is_open.wait()
         cluster.address = f"http://127.0.0.1:{port}"
         async with aiohttp.ClientSession(cluster.address, connector=aiohttp.TCPConnector(limit=0)) as session:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import threading
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -44,7 +45,7 @@ def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Place]:
         server = cluster.start_server(1, (1,), options=server_options(directory))
         cluster.start_scheduler("scheduler-1")
         node = cluster.start_node("n1", http_addr=f"127.0.0.1:{place.node}", has_tls=True)
-        server.keep([asyncio.create_task(serve(server, "127.0.0.1", place.server))])
+        server.spawn("server", partial(serve, server, "127.0.0.1", place.server))
         node.answer_api("127.0.0.1", place.node)
         try:
             await until(lambda: server.tunnels.is_open and any(one.status == "ready" for one in server.state().nodes()))

@@ -6,6 +6,7 @@ import socket
 import subprocess
 import sys
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
@@ -52,7 +53,7 @@ async def test_a_host_that_waits_for_the_new_head_gets_the_failover_ttl(tmp_path
     async with local_cluster(tmp_path, nodes=2, schedulers=0) as cluster:
         server, agent = cluster.server, WaitingHosts(tmp_path)
         waiting, other = server.state().nodes()
-        server.keep([asyncio.create_task(spare_waiting_hosts(server, tmp_path))])
+        server.spawn("hosts", partial(spare_waiting_hosts, server, tmp_path))
         agent.publish({waiting.attributes[AGENT_ATTRIBUTE].removeprefix("node-")})
         await until(lambda: "waits for Ray's new head" in caplog.text)
         heartbeats = server._leading.leader.heartbeats

@@ -67,7 +67,7 @@ def ray(monkeypatch):
 
 def follow_drains(cluster, server):
     drains = RayDrains(server, cluster.peers.seen_from(f"server-{server.id}"), f"h{server.id}")
-    server.keep([asyncio.create_task(drains.run())])
+    server.spawn("hosts", drains.run)
 
 
 async def test_a_drained_hosts_task_moves_within_the_notice_and_then_its_agent_exits(tmp_path, ray):

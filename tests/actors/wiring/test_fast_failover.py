@@ -78,7 +78,7 @@ async def test_a_late_message_of_the_dead_leader_does_not_stop_the_election(tmp_
         term = old.replica.core.status().term
         await cluster.end_server(old.id)
         for server in cluster.servers.values():
-            server.keep([asyncio.create_task(fast_failover._succeed(old.id, server.replica))])
+            server.spawn("autopilot", partial(fast_failover._succeed, old.id, server.replica))
         await asyncio.sleep(0)  # both followers drop the leader
         for server in cluster.servers.values():
             server.replica.step((Message(kind=MessageKind.HEARTBEAT, sender=old.id, to=server.id, term=term),))
@@ -94,7 +94,7 @@ async def test_a_split_vote_is_repeated_before_the_election_timeout(tmp_path: Pa
         await until(lambda: all(server.replica.leader == old.id for server in cluster.servers.values()))
         await cluster.end_server(old.id)
         for server in cluster.servers.values():
-            server.keep([asyncio.create_task(fast_failover._succeed(old.id, server.replica))])
+            server.spawn("autopilot", partial(fast_failover._succeed, old.id, server.replica))
         await asyncio.sleep(0)  # both followers drop the leader
         for server in cluster.servers.values():
             server.replica.core.member.campaign(forced=True)  # each server votes for itself

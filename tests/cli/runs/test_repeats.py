@@ -1,6 +1,5 @@
 """`orch retry`, `orch run -cron` and a member's webhook, with the tokens of members."""
 
-import asyncio
 import itertools
 import json
 from pathlib import Path
@@ -8,7 +7,7 @@ from pathlib import Path
 import pytest
 
 import orch
-from orch.actors.wiring.duties import deliver_notifications
+from orch.actors.wiring.duties import deliver_notifications, start_duties
 from orch.cli.teams.plan import NODE_RULE
 from orch.model.errors import Forbidden, NotFound
 from orch.sdk.client import api, run_data
@@ -38,7 +37,7 @@ def running(tmp_path_factory):
 
     async def deliver():
         for server in made.local.servers.values():
-            server.keep([asyncio.create_task(loop()) for loop in deliver_notifications(server)])
+            start_duties(server, [deliver_notifications])
 
     made.do(deliver())
     yield made

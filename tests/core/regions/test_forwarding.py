@@ -208,13 +208,14 @@ async def test_a_silent_partition_fails_only_requests_to_that_region(tmp_path: P
 def test_a_cluster_that_does_not_federate_does_not_import_grpc(tmp_path: Path) -> None:
     program = """
 import asyncio, sys
+from functools import partial
 from orch.common.rpc.transport import LocalPeers
 from orch.actors.server import open_server
 from orch.config.settings.records import ServerSettings
 from orch.server.api.http.server import serve
 async def main():
     server = open_server(ServerSettings(id=1, voters=(1,), data_dir=sys.argv[1]), LocalPeers().seen_from("server-1"))
-    server.keep([asyncio.create_task(serve(server, "127.0.0.1", 0))])
+    server.spawn("server", partial(serve, server, "127.0.0.1", 0))
     while not server.tunnels.is_open:
         await asyncio.sleep(0.01)
     await asyncio.sleep(0)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import sys
 from pathlib import Path
 
@@ -66,7 +65,7 @@ async def test_a_running_tasks_cache_displaces_history_and_run_data_and_may_not_
         server, (agent,) = api.cluster.server, api.cluster.nodes.values()
         keeper = HistoryKeeper(server.history)
         server.observe(keeper.observe)
-        server.keep([asyncio.create_task(keeper.run())])
+        server.spawn("history", keeper.run)
         await api.ok("PUT", "/v1/namespace/default", {"Name": "default", "Policy": {"MaxStoredBytes": 100_000}})
         noisy = shell_task("head -c 30000 /dev/urandom")
         await api.ok("PUT", "/v1/jobs", {"Job": job_of("logged", noisy, Type="batch")})

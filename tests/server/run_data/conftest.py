@@ -1,4 +1,4 @@
-import asyncio
+from functools import partial
 
 import pytest
 
@@ -37,7 +37,7 @@ def client(request, single, tmp_path):
     async def listen():
         server = single.parts.server
         server.settings.update(server_options(tmp_path))
-        server.keep([asyncio.create_task(serve(server, "127.0.0.1", port))])
+        server.spawn("server", partial(serve, server, "127.0.0.1", port))
 
     single.do(listen())
     wait_until(lambda: _listens(port))

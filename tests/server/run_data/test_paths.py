@@ -1,8 +1,8 @@
 """How chunks travel, and who may read them."""
 
-import asyncio
 import socket
 from contextlib import suppress
+from functools import partial
 from random import Random
 
 import pytest
@@ -43,7 +43,7 @@ def test_a_port_with_mutual_tls_carries_chunks_too(single, tmp_path):
     async def listen():
         server = single.parts.server
         server.settings.update(server_options(tmp_path))
-        server.keep([asyncio.create_task(serve(server, "127.0.0.1", port))])
+        server.spawn("server", partial(serve, server, "127.0.0.1", port))
 
     single.do(listen())
     wait_until(lambda: _listens(port))

@@ -149,7 +149,7 @@ async def test_a_stop_rejects_the_waiting_requests_and_frees_the_port(api, host,
     ingress = await host.start_ingress()
     keeper = ingress_keeper.IngressKeeper(host.server)
     host.server.rpc.dispatcher.add(keeper.bindings())
-    host.server.keep([keeping := asyncio.create_task(keeper.run())])
+    keeping = asyncio.create_task(keeper.run())
     await create_token(api)
     request = await host.waiting_request()
     await stop_ingresses(api.cluster)
