@@ -21,6 +21,7 @@ from multidict import CIMultiDict
 from yarl import URL
 
 from orch.cli.loopback_proxy import copy_messages, is_key, listening, stream_response
+from orch.common.http_forwarding import end_to_end, is_websocket, transparent_session
 from orch.model.errors import OrchError
 from orch.model.serving.endpoints import AT_ROOT_HEADER
 from orch.sdk.client.async_client import reject_redirect
@@ -28,8 +29,7 @@ from orch.sdk.client.async_client import reject_redirect
 LOGIN: Final = "/.orch-open"
 CONNECT_SECONDS: Final = 30.0
 WRONG_KEY: Final = "Permission denied: open the link that `orch endpoint open` has printed"
-_OF_ONE_HOP: Final = ("connection", "keep-alive", "transfer-encoding", "upgrade", "expect", "sec-websocket-")
-"""The starts of the names of headers that are not passed on."""
+DROPPED_HEADERS: Final = ("expect", "expect-", "upgrade-", "sec-websocket-")
 
 
 class Upstream(NamedTuple):
@@ -67,8 +67,7 @@ class EndpointProxy:
         if not (has_key and self._is_own_page(request)):
             raise web.HTTPForbidden(text=WRONG_KEY)
         try:
-            is_websocket = request.headers.get("Upgrade", "").lower() == "websocket"
-            return await (self._relay(request) if is_websocket else self._forward(request))
+            return await (self._relay(request) if is_websocket(request) else self._forward(request))
         except aiohttp.WSServerHandshakeError as error:
             return web.Response(status=error.status if error.status >= 400 else 502)
         except (OSError, aiohttp.ClientError, OrchError) as error:
@@ -90,7 +89,7 @@ class EndpointProxy:
 
     def _headers(self, request: web.BaseRequest) -> CIMultiDict[str]:
         """`Host` stays, because programs compare it with `Origin`, and build their links from it."""
-        headers = CIMultiDict(pair for pair in request.headers.items() if not pair[0].lower().startswith(_OF_ONE_HOP))
+        headers = CIMultiDict(end_to_end(request.headers, without=DROPPED_HEADERS))
         headers.popall("Cookie", None)
         if cookies := [one for one in _cookies(request) if not one.startswith("orch_open_")]:
             headers["Cookie"] = "; ".join(cookies)
@@ -110,7 +109,7 @@ class EndpointProxy:
             middlewares=(),  # a program's redirect is for the browser, which has no token
             server_hostname=self._upstream.server_name or self._upstream.url.host,
         ) as received:
-            kept = (pair for pair in received.headers.items() if not pair[0].lower().startswith(_OF_ONE_HOP))
+            kept = end_to_end(received.headers, without=DROPPED_HEADERS)
             return await stream_response(request, received.status, kept, received.content.iter_any())
 
     async def _relay(self, request: web.BaseRequest) -> web.StreamResponse:
@@ -144,14 +143,9 @@ def _own_host() -> str:
 @asynccontextmanager
 async def serve(upstream: Upstream) -> AsyncIterator[EndpointProxy]:
     """A proxy that listens on a free port."""
-    async with aiohttp.ClientSession(
-        connector=aiohttp.TCPConnector(limit=0, ssl=upstream.tls or True),
-        timeout=aiohttp.ClientTimeout(None, sock_connect=CONNECT_SECONDS),
-        cookie_jar=aiohttp.DummyCookieJar(),
-        skip_auto_headers=("Accept", "Accept-Encoding", "Content-Type", "User-Agent"),
-        auto_decompress=False,
-        middlewares=(reject_redirect,),
-    ) as session:
+    connector = aiohttp.TCPConnector(limit=0, ssl=upstream.tls or True)
+    session = transparent_session(connector, connect_seconds=CONNECT_SECONDS, middlewares=(reject_redirect,))
+    async with session:
         proxy, host = EndpointProxy(upstream, session), _own_host()
         async with listening(proxy.handle, host) as port:
             proxy.address = f"{host}:{port}"

@@ -6,12 +6,11 @@ import hmac
 import logging
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import asynccontextmanager, suppress
-from typing import TypeAlias
 
 import aiohttp
 from aiohttp import web
 
-Socket: TypeAlias = "web.WebSocketResponse | aiohttp.ClientWebSocketResponse"
+from orch.common.http_forwarding import WebSocket
 
 
 def is_key(value: object, key: str) -> bool:
@@ -48,7 +47,7 @@ async def stream_response(
     return response
 
 
-async def copy_messages(source: Socket, target: Socket) -> None:
+async def copy_messages(source: WebSocket, target: WebSocket) -> None:
     """Pass on the messages, and then the end with its reason."""
     with suppress(ConnectionError):
         while (message := await source.receive()).type in (aiohttp.WSMsgType.TEXT, aiohttp.WSMsgType.BINARY):

@@ -21,6 +21,7 @@ from aiohttp import web
 from yarl import URL
 
 from orch.cli.loopback_proxy import copy_messages, is_key, listening, stream_response
+from orch.common.http_forwarding import end_to_end, is_websocket
 from orch.model.errors import OrchError
 from orch.sdk.client.async_client import connector_of, reject_redirect
 from orch.sdk.client.sync_client import Client
@@ -31,8 +32,8 @@ EXCHANGE: Final = "/v1/acl/token/onetime/exchange"
 """Where the UI sends the parameter `ott` of its URL, to get its token."""
 STATIC_FILE: Final = re.compile(r"/ui/files(/[A-Za-z0-9_-]+)+\.[a-z]+")
 REQUEST_HEADERS: Final = ("Accept", "Content-Length", "Content-Type", "If-None-Match")
-DROPPED_HEADERS: Final = ("connection", "keep-alive", "transfer-encoding", "set-cookie", "access-control-")
-"""The starts of the names of response headers that are not passed on."""
+DROPPED_HEADERS: Final = ("set-cookie", "set-cookie2", "access-control-")
+"""The response headers that would open the proxy's origin to other pages, or outlive the proxy."""
 TOKEN_SOURCES: Final = frozenset({"/v1/acl/token/onetime", "/v1/operator/snapshot"})
 """The routes that give the token away in a form that `masked` cannot see."""
 KEY_SECONDS: Final = 10.0
@@ -64,7 +65,7 @@ class Proxy:
         is_own_page = request.headers.get("Sec-Fetch-Site", "same-origin") == "same-origin"
         if not is_own_page or request.headers.get("Origin", f"http://{own}") != f"http://{own}":
             raise web.HTTPForbidden(text=WRONG_KEY)
-        if request.headers.get("Upgrade", "").lower() == "websocket":
+        if is_websocket(request):
             return await self._relay(request)
         if path == EXCHANGE:
             if not self._has_key(await request.read(), "OneTimeSecretID"):
@@ -112,7 +113,7 @@ class Proxy:
             # The session has decompressed the body, so that `masked` can read it.
             is_packed = "Content-Encoding" in upstream.headers
             dropped = (*DROPPED_HEADERS, "content-encoding", "content-length") if is_packed else DROPPED_HEADERS
-            kept = [pair for pair in upstream.headers.items() if not pair[0].lower().startswith(dropped)]
+            kept = end_to_end(upstream.headers, without=dropped)
             return await stream_response(request, upstream.status, kept, masked(upstream.content.iter_any(), token))
 
     async def _relay(self, request: web.BaseRequest) -> web.StreamResponse:

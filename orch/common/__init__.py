@@ -12,4 +12,5 @@
 `clock.py` supplies time and IDs to the pure cores. `workers.py` and `tasks.py` run threads and cancel asyncio tasks.
 `telemetry.py` and `stalls.py` measure a server, and `installation.py` identifies the code that a process has loaded.
 `imported_files.py` remembers the source of a user's modules. `tls_layer.py` encrypts an asyncio connection.
+`http_forwarding.py` has what the HTTP proxies share.
 """

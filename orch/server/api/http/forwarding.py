@@ -12,6 +12,7 @@ from urllib.parse import unquote_plus, urlencode
 
 from aiohttp import WSCloseCode, web
 
+from orch.common.http_forwarding import is_websocket
 from orch.common.protocols import to_region
 from orch.common.protocols.region_messages import CHUNK, DATA, END, Broken, Frame, HTTPRequest, Stream
 from orch.common.tasks import end_tasks
@@ -26,7 +27,7 @@ from orch.server.api.connections.connection_limits import origin_of
 from orch.server.api.encoding.responses import GUESSED
 from orch.server.api.http import callers
 from orch.server.api.http.downloads import Download
-from orch.server.api.http.gateway import end_to_end, relay_websocket
+from orch.server.api.http.gateway import between_regions, relay_websocket
 from orch.server.api.http.idempotency import KEY_HEADER
 from orch.server.api.http.query import Query, Rejected
 from orch.server.api.http.request_body import HalfRead, chunks
@@ -190,7 +191,7 @@ def _outgoing(request: web.Request, region: str, body: bytes | None) -> HTTPRequ
         raise OrchError(f'cannot forward to region "{region}" again: the regions disagree on authoritative_region')
     path, _, query = request.rel_url.raw_path_qs.encode(errors="replace").decode().partition("?")
     parameters = [one for one in query.split("&") if one and unquote_plus(one.partition("=")[0]) != "region"]
-    headers = end_to_end(request.headers)
+    headers = between_regions(request.headers)
     if body is None and request.content_length and "Content-Encoding" not in request.headers:
         headers["Content-Length"] = str(request.content_length)
     return HTTPRequest(
@@ -199,7 +200,7 @@ def _outgoing(request: web.Request, region: str, body: bytes | None) -> HTTPRequ
         headers={name: value for name, value in headers.items() if not name.lower().startswith(CHECKED_HERE)},
         body=body or b"",
         has_more=body is None,
-        is_websocket=request.headers.get("Upgrade", "").lower() == "websocket",
+        is_websocket=is_websocket(request),
         as_server=origin.is_server,
         client=origin.client or request.remote or "",
         hops=origin.hops + 1,

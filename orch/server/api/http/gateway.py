@@ -12,9 +12,10 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from typing import Final, final
 
 import aiohttp
-from aiohttp import WSMsgType, web
+from aiohttp import WSMsgType
 from yarl import URL
 
+from orch.common.http_forwarding import WebSocket, end_to_end, transparent_session
 from orch.common.platform.event_loop import Connected
 from orch.common.protocols.region_messages import (
     BINARY,
@@ -36,18 +37,12 @@ from orch.model.encoding.codec import pack
 from orch.model.errors import BadRequest
 from orch.server.api.connections.connection_limits import ORIGIN_HEADER
 
-HOP_BY_HOP: Final = frozenset({
-    "connection", "keep-alive", "proxy-authorization", "proxy-connection", "te", "trailer", "transfer-encoding",
-    "upgrade", "content-length", "date", "server",
-})  # fmt: skip
-AUTOMATIC: Final = ("Accept", "Accept-Encoding", "Content-Type", "User-Agent")
-
-WebSocket = web.WebSocketResponse | aiohttp.ClientWebSocketResponse
+DROPPED_HEADERS: Final = ("proxy-authorization", "trailer", "content-length", "date", "server")
 
 
-def end_to_end(headers: Mapping[str, str]) -> dict[str, str]:
-    """The headers that a proxy passes on. Bytes that are not UTF-8 are replaced."""
-    kept = (pair for pair in headers.items() if pair[0].lower() not in HOP_BY_HOP)
+def between_regions(headers: Mapping[str, str]) -> dict[str, str]:
+    """The headers that pass to or from another region. Bytes that are not UTF-8 are replaced."""
+    kept = end_to_end(headers, without=DROPPED_HEADERS)
     return {str(name): value.encode(errors="replace").decode() for name, value in kept}
 
 
@@ -80,13 +75,7 @@ class Gateway:
         if not request.target.startswith("/"):
             raise BadRequest("the path of a forwarded request must start with a slash")
         if self._session is None:
-            self._session = aiohttp.ClientSession(
-                connector=aiohttp.TCPConnector(limit=0, socket_factory=self._connect),
-                cookie_jar=aiohttp.DummyCookieJar(),
-                timeout=aiohttp.ClientTimeout(),
-                auto_decompress=False,
-                skip_auto_headers=AUTOMATIC,
-            )
+            self._session = transparent_session(aiohttp.TCPConnector(limit=0, socket_factory=self._connect))
         url = URL(f"http://127.0.0.1{request.target}", encoded=True)  # an address needs no lookup
         headers = {name: value for name, value in request.headers.items() if name.lower() != ORIGIN_HEADER.lower()}
         headers[ORIGIN_HEADER] = pack((region, request.as_server, request.hops, request.client)).hex()
@@ -107,7 +96,7 @@ async def _exchange(
         size = response.content_length
         has_more = size is None or size > CHUNK
         first = b"" if has_more else await response.read()
-        kept = end_to_end(response.headers) | ({"Content-Length": str(size)} if size and has_more else {})
+        kept = between_regions(response.headers) | ({"Content-Length": str(size)} if size and has_more else {})
         head = Reply(status=response.status, headers=kept, body=first, has_more=has_more)
         await stream.send(Frame(kind=HEAD, data=pack(head), is_last=not (has_more or request.has_more)))
         if has_more:

@@ -16,6 +16,7 @@ from typing import Any, Final, TypedDict
 import msgspec
 from aiohttp import WSCloseCode, WSMsgType, web
 
+from orch.common.http_forwarding import is_websocket
 from orch.common.protocols import to_node
 from orch.common.rpc.streams import Stream, batches_of
 from orch.common.tasks import end_tasks
@@ -131,7 +132,7 @@ async def _session(
     server: Server, query: Query, request: web.Request, alloc_id: str, wanted: Callable[[], Command]
 ) -> web.StreamResponse:
     """Always open the websocket, because errors are reported through it too."""
-    if request.headers.get("Upgrade", "").lower() != "websocket":
+    if not is_websocket(request):
         raise Rejected("this route needs a WebSocket: send an Upgrade request")
     socket = SessionSocket(request)
     await socket.open()

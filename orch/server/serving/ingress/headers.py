@@ -9,19 +9,19 @@ from typing import Final
 from aiohttp import web
 from multidict import CIMultiDict
 
+from orch.common.http_forwarding import HOP_BY_HOP
 from orch.core.serving.http_rules import own_path_in
 from orch.model.serving.endpoints import AT_ROOT_HEADER
 from orch.model.serving.routes import Route
 from orch.server.serving.ingress.browsers import allow_origin
 from orch.server.serving.ingress.responses import listed
 
-_OF_ONE_HOP: Final = ("Connection", "Keep-Alive", "Proxy-Connection", "TE", "Transfer-Encoding", "Upgrade")
 _FOR_THE_INGRESS: Final = ("Expect", "Trailer", "Proxy-Authorization", "X-Nomad-Token", "HTTP2-Settings")
 
 
 def _end_to_end(headers: CIMultiDict[str]) -> CIMultiDict[str]:
     """Remove the hop-by-hop headers. A length always stays, so that both sides agree on where the body ends."""
-    for name in (*listed(headers, "Connection"), *_OF_ONE_HOP):
+    for name in (*listed(headers, "Connection"), *HOP_BY_HOP):
         if name != "content-length":
             headers.popall(name, None)
     return headers
