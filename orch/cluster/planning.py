@@ -38,6 +38,7 @@ from orch.config.settings.records import ClusterSettings
 from orch.formats.settings import inferred
 from orch.model.errors import OrchError, UserError
 from orch.model.options.server import KEYRING_FILE
+from orch.model.util.sizes import plural
 from orch.server.options import invalid_server_options
 from orch.task.pasting import shell_word
 
@@ -330,4 +331,4 @@ def _one_message(problems: Mapping[Host, str]) -> str:
     labels: dict[str, list[str]] = {}
     for host, problem in problems.items():
         labels.setdefault(problem.removeprefix(f"host {host.label}").lstrip(": "), []).append(host.label)
-    return "\n".join(f"host{'s' * (len(found) > 1)} {', '.join(found)}: {text}" for text, found in labels.items())
+    return "\n".join(f"{plural(len(found), 'host')} {', '.join(found)}: {text}" for text, found in labels.items())

@@ -117,11 +117,12 @@ class DriverService:
 
     def _capabilities(self, request: Any, gone: threading.Event) -> Any:
         kind = self._kind
+        networks = [schema.HOST_NETWORK, schema.GROUP_NETWORK] if kind.joins_networks else [schema.HOST_NETWORK]
         able = {
             "send_signals": True,
             "exec": True,
             "fs_isolation": schema.IMAGE if kind.is_isolated else schema.NO_ISOLATION,
-            "network_isolation_modes": [schema.HOST_NETWORK, *[schema.GROUP_NETWORK] * kind.joins_networks],
+            "network_isolation_modes": networks,
             "mount_configs": schema.ANY_MOUNTS if kind.is_isolated else schema.NO_MOUNTS,
         }
         return make("Capabilities", capabilities=able)

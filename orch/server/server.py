@@ -422,9 +422,7 @@ class Server:
                 self.spawn("server", self._make_first_key)
 
     async def _make_first_key(self) -> None:
-        if (
-            active_key(self.state()) is not None
-        ):  # after a fault, another leader may have been first
+        if active_key(self.state()) is not None:  # after a fault, another leader may have been first
             return
         with suppress(OrchError):  # the next leader retries
             await self.secrets.make_key(self.replica)

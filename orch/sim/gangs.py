@@ -82,7 +82,9 @@ def check_batch(events: Iterable[Event], state: Snapshot) -> None:
     born: dict[tuple[str, str], list[Allocation]] = {}
     for event in events:
         if isinstance(alloc := event.payload, Allocation) and not event.deleted:
-            born.setdefault((alloc.namespace, alloc.job_id), []).extend([alloc] * (event.previous is None))
+            of_job = born.setdefault((alloc.namespace, alloc.job_id), [])
+            if event.previous is None:
+                of_job.append(alloc)
         elif isinstance(job := event.payload, Job) and job.is_gang and job.status == DEAD and not event.deleted:
             _check_not_lost(job, state)
     for key, new in born.items():

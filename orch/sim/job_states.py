@@ -256,7 +256,7 @@ def _has_problem(job: Job, allocs: Sequence[Allocation]) -> bool:
 
 def _has_left_a_gap(alloc: Allocation, job: Job) -> bool:
     is_wanted = alloc.job_version == job.version or (job.type == SERVICE and alloc.desired_status == RUN)
-    bad_ends = ("lost",) * (job.type != SYSTEM)
+    bad_ends = ("lost",) if job.type != SYSTEM else ()
     has_failed = alloc.termination_reason in (*bad_ends, *_FAILURES)
     return is_wanted and has_failed and alloc.is_client_terminal and not alloc.next_allocation
 

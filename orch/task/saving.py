@@ -40,7 +40,7 @@ def save_complete(*, wait: bool = False) -> None:
     script = os.environ.get(SAVE_COMPLETE)
     if not script:
         return
-    command = ["/bin/sh", script, *["-wait"] * wait]
+    command = ["/bin/sh", script, "-wait"] if wait else ["/bin/sh", script]
     errors = subprocess.PIPE if wait else None
     done = subprocess.run(command, stdin=subprocess.DEVNULL, stderr=errors, text=True, errors="replace", check=False)
     if done.returncode:

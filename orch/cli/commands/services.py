@@ -91,7 +91,9 @@ def _details(found: Sequence[responses.ServiceRegistration], health: Mapping[str
     for one in found:
         facts = list(zip(titles, (one[name] for name in names), strict=True))
         facts += [("Address", f"{one['Address']}:{one['Port']}"), ("Tags", _tags(one))]
-        strings.append(pairs(facts + [("Health", health[one["ID"]])] * (health[one["ID"]] != "no checks")) + "\n")
+        if health[one["ID"]] != "no checks":
+            facts.append(("Health", health[one["ID"]]))
+        strings.append(pairs(facts) + "\n")
     return "\n".join(strings)
 
 

@@ -11,6 +11,7 @@ from orch.cli.display.quarantine import faults_of, summary_of
 from orch.cli.display.render import age, short, size, wrapped
 from orch.model import responses
 from orch.model.run_data.owners import VersionOwner, owner_in
+from orch.model.util.sizes import plural
 from orch.sdk.client import api
 from orch.task.pasting import shell_word
 
@@ -51,7 +52,7 @@ def show_cluster(call: Call, counts: Mapping[str, int], degraded: Sequence[respo
     `counts` has the jobs by state. The list that follows has the failed jobs with their causes.
     """
     peers, nodes = call.optional(api.get_status_peers()), call.optional(api.get_nodes())
-    parts = [f"{len(peers)} server{'s' * (len(peers) != 1)}"] if peers else []
+    parts = [f"{len(peers)} {plural(len(peers), 'server')}"] if peers else []
     if nodes is not None:
         parts.append(f"nodes: {_counts(Counter(one['Status'] for one in nodes))}")
     parts.append(f"jobs: {_counts(Counter(counts))}")
@@ -107,7 +108,7 @@ def _problem(health: responses.Health, problem: responses.HealthProblem, prefix:
 
 def _history(health: responses.HistoryHealth) -> Iterator[Item]:
     if health.get("FailingSince"):
-        waiting = f"{health['PendingJobs']} job{'s' * (health['PendingJobs'] != 1)}"
+        waiting = f"{health['PendingJobs']} {plural(health['PendingJobs'], 'job')}"
         text = f"uploads to the archive began to fail {age(health['FailingSince'])}; history of {waiting} is waiting"
         yield Item(f"{text}: {health['Error']}" if health["Error"] else text, ("operator", "api", "/v1/history/health"))
     for loss in (health.get("Losses") or ())[:MOST_SHOWN]:

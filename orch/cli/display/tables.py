@@ -220,11 +220,9 @@ def node_list(
     head = ["ID", *(["Node Pool"] if with_pool else []), "DC", "Name", "Class"]
     head += ["OS"] if with_os else []
     head += ["Address", "Version"] if verbose else []
-    head += (
-        ["Drain", "Eligibility", "Status"]
-        + ["GPUs"] * (gpus is not None)
-        + (["Running Allocs"] if running is not None else [])
-    )
+    head += ["Drain", "Eligibility", "Status"]
+    head += ["GPUs"] if gpus is not None else []
+    head += ["Running Allocs"] if running is not None else []
     rows: list[Sequence[object]] = [head]
     for node in nodes:
         row: list[object] = [short(node["ID"], verbose), *([node["NodePool"]] if with_pool else [])]

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from orch.cli.failure import Failure
 from orch.model.errors import OrchError, Problem
+from orch.model.util.sizes import plural
 
 if TYPE_CHECKING:
     from orch.cli.command import Call
@@ -37,8 +38,8 @@ def format_problems(call: Call, problems: Iterable[Problem], where: str) -> str:
 
     found = sorted(problems, key=in_file)
     wrong = sum(not one.is_warning for one in found)
-    counts = [f"{number} {word}{'s' * (number > 1)}" for number, word in
-              ((wrong, "error"), (len(found) - wrong, "warning")) if number]  # fmt: skip
+    numbers = {"error": wrong, "warning": len(found) - wrong}
+    counts = [f"{number} {plural(number, word)}" for word, number in numbers.items() if number]
     more = " or more" if len(found) == MOST_PROBLEMS else ""
     total = call.colour(f"{' and '.join(counts)}{more} in {where}", RED if wrong else YELLOW)
     return "\n\n".join((*(_shown(call, one) for one in found), total))

@@ -125,7 +125,8 @@ def _value(call: Call, declared: Flag, syntax: Syntax) -> object:
             try:
                 return float(split_gpus(call.text(flag))[1] if flag == "gpus" else call.text(flag))
             except ValueError:
-                raise invalid(call.text(flag), "a number" + ", or MODEL:N such as A100:2" * (flag == "gpus")) from None
+                expected = "a number, or MODEL:N such as A100:2" if flag == "gpus" else "a number"
+                raise invalid(call.text(flag), expected) from None
         case "pairs" if flag == "env":
             return dict(map(_variable, call.texts(flag)))
         case "pairs":

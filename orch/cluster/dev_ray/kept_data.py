@@ -28,7 +28,8 @@ def kept_directory(settings: ClusterSettings, *, has_fake_nodes: bool = False) -
     Clusters that run at once differ in their ports, a cluster cannot change its region, and fake nodes must not stay
     among real jobs. So each of the three selects another directory.
     """
-    return _parent() / f"{quote(settings.region, safe='')}-{settings.http_port}{'-fake' * has_fake_nodes}"
+    suffix = "-fake" if has_fake_nodes else ""
+    return _parent() / f"{quote(settings.region, safe='')}-{settings.http_port}{suffix}"
 
 
 def _parent() -> Path:

@@ -106,7 +106,7 @@ class ChunkDirectory:
         """The names that follow `after`, in order. Also removes the drafts that a crash has left among the chunks."""
         names = []
         with self._listing(), os.scandir(self._root / prefix) as entries:
-            names = [prefix + entry.name + "/" * entry.is_dir(follow_symlinks=False) for entry in entries]
+            names = [prefix + entry.name + ("/" if entry.is_dir(follow_symlinks=False) else "") for entry in entries]
         for name in sorted(name for name in names if name > after or (name.endswith("/") and after.startswith(name))):
             if name.endswith("/"):
                 yield from self.names(after, name) if _CHUNK_DIRECTORY.fullmatch(name) else ()

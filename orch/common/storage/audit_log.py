@@ -63,7 +63,7 @@ class AuditLog:
         if is_minor and (is_over or len(self._backlog) > MAX_BACKLOG // MINOR_SHARE):
             self._overflow(line)
         else:
-            self._minor_bytes += len(line) * is_minor
+            self._minor_bytes += len(line) if is_minor else 0
             self._backlog.append(line)
         self._flush()
 

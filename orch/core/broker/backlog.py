@@ -204,7 +204,11 @@ class Backlog:
         mask = (table[KIND] == own[KIND]) & (table[SEEN] < own[SEEN])
         if not mask.any():
             return []
-        compared = (*range(CPU, COLUMNS), *(LIMIT,) * by_time_limit, *(ORDER,) * later_only)
+        compared = tuple(range(CPU, COLUMNS))
+        if by_time_limit:
+            compared += (LIMIT,)
+        if later_only:
+            compared += (ORDER,)
         for column in compared:
             if own[column]:
                 mask &= table[column] >= own[column]

@@ -34,8 +34,8 @@ def condition_of(evaluation: Evaluation) -> Condition:
     keys = (
         *(evaluation.waiting.keys if evaluation.waiting else ()),
         *evaluation.missing_non_node_resources,
-        *(ANY_VOLUME,) * escaped,
-        *(RETRY,) * (evaluation.triggered_by == MAX_PLAN_ATTEMPTS),
+        *([ANY_VOLUME] if escaped else []),
+        *([RETRY] if evaluation.triggered_by == MAX_PLAN_ATTEMPTS else []),
     )
     ineligible = () if escaped else (name for name, fits in evaluation.class_eligibility.items() if not fits)
     needs_capacity = CAPACITY_KEY in keys or not waits_only_for_quota(evaluation)

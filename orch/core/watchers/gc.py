@@ -164,7 +164,7 @@ def _collect_evals(found: Iterable[Evaluation], this: _Round) -> Iterator[Comman
     for evaluation in found:
         keep = this.keep.batch_evals if evaluation.type == BATCH else this.keep.evals
         may_go, allocs = old_evals(this.snapshot, evaluation, retention, cutoff=this.now - keep, now=this.now)
-        gone_evals += [evaluation.id] * may_go
+        gone_evals += [evaluation.id] if may_go else []
         gone_allocs += allocs
     yield from _delete_evals(gone_evals, gone_allocs)
 

@@ -153,7 +153,8 @@ class PythonDriver:
             if "project" in plan and ("pip" in plan or "requirements" in plan):
                 raise DriverError("a project names its own packages: remove pip and requirements")
             launcher = Path(LAUNCHER_INSIDE) if is_isolated else LAUNCHER
-            mounts += (Mount(host_path=str(LAUNCHER), task_path=LAUNCHER_INSIDE, read_only=True),) * is_isolated
+            if is_isolated:
+                mounts += (Mount(host_path=str(LAUNCHER), task_path=LAUNCHER_INSIDE, read_only=True),)
             arguments = [str(launcher / "entry.py"), json.dumps({**plan, "script": arguments})]
         config = {"command": "/usr/bin/env", "args": [sys.executable, *arguments]}
         translated = replace(task, config=config, env=env, mounts=(*mounts, *task.mounts))

@@ -8,6 +8,7 @@ from itertools import groupby
 from typing import Final, NamedTuple
 
 from orch.model.record import Record
+from orch.model.util.sizes import plural
 
 MAIN_THREAD: Final = "MainThread"
 
@@ -74,10 +75,11 @@ def report(stacks: Mapping[int, AllocStacks], noun: str) -> Iterator[str]:
     for stack in sorted(groups, key=lambda one: (not one.is_main, not one.is_stopped, len(dict(groups[one])))):
         members = groups[stack]
         first = members[0][1]
-        facts = [f"task {stack.task}"] * has_several_tasks
+        facts = [f"task {stack.task}"] if has_several_tasks else []
         facts += ["main thread" if stack.is_main else f"thread {first.thread}"]
         facts += [f"host PID {first.pid}" if len(members) == 1 else f"{len(members)} threads"]
-        yield f"{named(dict(members), noun)}: {', '.join(facts)}{', STOPPED' * stack.is_stopped}"
+        facts += ["STOPPED"] if stack.is_stopped else []
+        yield f"{named(dict(members), noun)}: {', '.join(facts)}"
         yield from (f"    {frame}" for frame in stack.frames)
         yield ""
     for problem, numbers in problems.items():
@@ -88,7 +90,7 @@ def named(numbers: Iterable[int], noun: str) -> str:
     """Such as `rank 2` or `ranks 0-3, 7`."""
     ordered = sorted(set(numbers))
     runs = ([number for _, number in run] for _, run in groupby(enumerate(ordered), lambda pair: pair[1] - pair[0]))
-    return f"{noun}{'s' * (len(ordered) > 1)} {', '.join(map(_span, runs))}"
+    return f"{plural(len(ordered), noun)} {', '.join(map(_span, runs))}"
 
 
 def _span(run: Sequence[int]) -> str:

@@ -103,7 +103,7 @@ def _of_task(runner: AllocRunner, task: str, deadline: float) -> Iterator[Thread
             try:
                 is_python, is_stopped, name = _read(pid, partial(_inspect, process))
                 if not is_python:
-                    yield from [f"process {name} is stopped, and is not Python"] * is_stopped
+                    yield from [f"process {name} is stopped, and is not Python"] if is_stopped else []
                     continue
                 has_python = True
                 for thread in _read(pid, partial(_dump, pid, deadline), max(deadline - time.monotonic(), 0) + 1):
@@ -206,7 +206,7 @@ def _thread_stack(task: str, pid: int, thread: _Thread, *, is_stopped: bool) -> 
         _text(f"{one.name} ({one.short_filename or PurePath(one.filename).name}:{one.line})")
         for one in thread.frames[:MAX_FRAMES]
     ]
-    frames += ["..."] * (len(thread.frames) > MAX_FRAMES)
+    frames += ["..."] if len(thread.frames) > MAX_FRAMES else []
     name = thread.thread_name or "without a name"
     return ThreadStack(task=task, pid=pid, thread=_text(name), frames=tuple(reversed(frames)), is_stopped=is_stopped)
 

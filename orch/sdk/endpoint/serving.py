@@ -68,7 +68,7 @@ def submit_release(settings: ServeSettings, program: str, args: Sequence[str]) -
             raise BadRequest(NO_BRIDGE)
         options.settings["network"] = "host"  # an open cluster has no token that the program's port could bypass
     existing = _existing(client, namespace, options.name)
-    needed = (Path(program).resolve(),) * is_script
+    needed = (Path(program).resolve(),) if is_script else ()
     run = options.prepare(Path(program).stem, plan, {}, needed, shown_as="", connect=lambda: client)
     run.job.checked()
     if existing is not None and not existing["Stop"]:

@@ -11,6 +11,7 @@ import msgspec
 
 from orch.model.errors import OrchError
 from orch.model.run_data.data_info import InputInfo
+from orch.model.util.sizes import plural
 from orch.model.values import HOUR, MINUTE, SECOND
 from orch.sdk.client import api
 from orch.sdk.client.sync_client import Client
@@ -42,5 +43,5 @@ def describe(given: InputInfo) -> str:
 def _ago(nanoseconds: int) -> str:
     for unit, name in ((24 * HOUR, "day"), (HOUR, "hour"), (MINUTE, "minute"), (SECOND, "second")):
         if (count := nanoseconds // unit) > 0:
-            return f"{count} {name}{'s' * (count > 1)} ago"
+            return f"{count} {plural(count, name)} ago"
     return "just now"

@@ -336,7 +336,7 @@ def _name_on_node(path: bytes) -> bytes:
     if not path.startswith(b"local/"):
         return b"../../" + path
     is_above = not path.startswith((b"local/code/", b"local/home/"))
-    return b"../" * is_above + local_path(path)
+    return b"../" + local_path(path) if is_above else local_path(path)
 
 
 def _has_changes(tree: Tree) -> bool:

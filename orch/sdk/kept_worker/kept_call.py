@@ -47,7 +47,7 @@ class OutputCursor:
         self._size = size
         if new_bytes <= len(tail):
             return tail[len(tail) - new_bytes :]
-        command = command_for(self._job, "job", "logs", *["-stderr"] * self._is_stderr)
+        command = command_for(self._job, "job", "logs", *(["-stderr"] if self._is_stderr else []))
         return f"[{new_bytes - len(tail)} bytes are only in `{command}`]\n".encode() + tail
 
 

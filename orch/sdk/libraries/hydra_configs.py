@@ -110,7 +110,7 @@ def _names_of(project: Path) -> list[str]:
     """A shell's `$PWD` keeps the symbolic links through which the user has come."""
     typed = Path(os.environ.get("PWD", project))
     is_other_name = typed != project and typed.is_absolute() and typed.resolve() == project
-    return [project.as_posix(), *[typed.as_posix()] * is_other_name]
+    return [project.as_posix(), typed.as_posix()] if is_other_name else [project.as_posix()]
 
 
 def move_paths(config: DictConfig, project: Path) -> None:

@@ -207,7 +207,7 @@ class PipedInput:
                 _await_receipt(job, 0, over)
                 self.is_wanted = True
                 if self._is_inherited:
-                    warn(INHERITED + AS_PIPE * stat.S_ISREG(self._mode))
+                    warn(INHERITED + AS_PIPE if stat.S_ISREG(self._mode) else INHERITED)
                 if self._can_peek and not self._rest and self._is_readable(0):
                     os.read(self._descriptor, 1)
             self._send_rest(job, over)

@@ -148,7 +148,7 @@ def serve(connection: socket.socket, reports_imports: bool) -> None:
     is_first = True
     while os.getpid() == pid and (request := connection.recv(HEADER.size, socket.MSG_WAITALL)):
         number = HEADER.unpack(request)[1]
-        diverge(number * is_first)
+        diverge(number if is_first else 0)
         is_first = False
         outcome = attempt(program, number)
         if before is not None and environment() == before:  # else the call may configure a library before its import

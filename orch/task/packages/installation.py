@@ -215,7 +215,7 @@ def _with_script(base: Base, script: InlineScript, local: Path) -> Path:
             lock.write_text(resolution, "utf-8")
         elif shares_lock:
             install(what, [uv, "lock", *options], target)
-        locked = ["--frozen" if shares_lock else "--locked"] * lock.exists()
+        locked = ["--frozen" if shares_lock else "--locked"] if lock.exists() else []
         install(what, [uv, "sync", "--active", *options, *locked], target, {"VIRTUAL_ENV": str(target)})
         compile_bytecode(target)
         if shares_lock:
@@ -289,7 +289,7 @@ def _with_project(base: Base, name: str, pins: Pins, local: Path) -> tuple[Path,
         if resolution:
             lock.write_text(resolution, "utf-8")
         # To check the lock, uv may build workspace members that were not uploaded.
-        locked = ["--frozen" if resolution or "place" in pins else "--locked"] * lock.exists()
+        locked = ["--frozen" if resolution or "place" in pins else "--locked"] if lock.exists() else []
         install("the project's dependencies", [uv, "sync", *common, *locked, "--no-install-local"], target)
         listing = target / "requirements.txt"
         install("", [uv, "export", *common, "-q", "--frozen", "--no-annotate", "-o", str(listing)], target)
@@ -303,7 +303,7 @@ def _with_project(base: Base, name: str, pins: Pins, local: Path) -> tuple[Path,
         layers.create(target, base, [])
         options = [*selection, *(f"--group={group}" for group in pins.get("default_groups", ()))]
         own = install_selection(uv, project, top, [*options, *constraint_arguments(resolution, target)], target)
-        return own + [f"-e ./{os.path.relpath(project, top)}"] * pins.get("is_package", False)
+        return [*own, f"-e ./{os.path.relpath(project, top)}"] if pins.get("is_package") else own
 
     def build_dependencies(target: Path, resolution: str = "") -> None:
         try:

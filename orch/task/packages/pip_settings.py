@@ -86,7 +86,8 @@ class PipSettings(NamedTuple):
             "UV_INSECURE_HOST": " ".join(hosts),
             "SSL_CERT_FILE": self.values.get("cert", ""),
         }
-        return ["--no-index"] * self._has_no_index(), {name: value for name, value in variables.items() if value}
+        flags = ["--no-index"] if self._has_no_index() else []
+        return flags, {name: value for name, value in variables.items() if value}
 
     def _has_no_index(self) -> bool:
         return self.values.get("no-index", "").lower() in ("1", "y", "yes", "t", "true", "on")

@@ -28,7 +28,7 @@ def install_selection(uv: str, project: Path, top: Path, options: Sequence[str],
         described = json.loads(origin.read_bytes()) if origin.exists() else {}
         if "dir_info" in described:
             directory = os.path.relpath(Path(unquote(urlsplit(described["url"]).path)).resolve(), top.resolve())
-            local[name] = "-e " * bool(described["dir_info"].get("editable")) + f"./{directory}"
+            local[name] = f"-e ./{directory}" if described["dir_info"].get("editable") else f"./{directory}"
     if local:
         install("", [uv, "pip", "uninstall", "-q", *python, *local], target)
     return list(local.values())

@@ -95,7 +95,7 @@ def _reserve(step: Step, job: Job, *, overlaps: bool) -> dict[int, list[int]]:
         for node in step.candidates:
             if len(shares) == len(step.tasks):
                 break
-            tasks = step.tasks[len(shares)] * takes_tasks
+            tasks = step.tasks[len(shares)] if takes_tasks else 0
             gpus = step.gpus[len(shares)]
             slots = _take(f"task-{node}", tasks, max(plan["tasks"][node], tasks))
             cards = _take(f"gpu-{node}", gpus, plan["gpus"]) if takes_gpus else {}

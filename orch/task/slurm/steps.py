@@ -68,10 +68,8 @@ def read_call(words: Sequence[str], ignored: Sequence[str]) -> tuple[dict[str, s
         is_plain = value.rpartition(",")[2].partition(":")[0] in _PLAIN_VALUES.get(name, ())
         if name not in _HONOURED and name not in _WITHOUT_EFFECT and not is_plain:
             advice = f": {_ADVICE[name]}" if name in _ADVICE else ""
-            raise Unsupported(
-                f"orch has no --{name}{'=' * bool(value)}{value}{advice}. "
-                f"To run without the option, pass -slurm-ignore {name}"
-            )
+            given = f"--{name}={value}" if value else f"--{name}"
+            raise Unsupported(f"orch has no {given}{advice}. To run without the option, pass -slurm-ignore {name}")
     return options, list(words[end:])
 
 

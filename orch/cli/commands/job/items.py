@@ -9,6 +9,7 @@ from orch.cli.command import Call, command, option, switch
 from orch.cli.display.terminal import one_line
 from orch.cli.failure import Failure
 from orch.cli.lookup import find_job
+from orch.model.util.sizes import plural
 
 if TYPE_CHECKING:
     from orch.sdk.array.item_results import Item
@@ -54,7 +55,7 @@ def cancel(call: Call) -> None:
         )
     job = _handle(call)
     if count := len(job.cancel_items(call.args[1])):
-        call.say(f'Cancelled {count} item{"s" * (count != 1)} of job "{job.id}"')
+        call.say(f'Cancelled {count} {plural(count, "item")} of job "{job.id}"')
     else:
         call.say(f'These items of job "{job.id}" have finished already')
 

@@ -87,7 +87,8 @@ def print_logs(call: Call, *, task: str, is_plain: bool = False, is_tail: bool =
         raise Failure(f'Job "{job_id}" only launches other jobs: `{launches}` prints the newest job\'s logs')
     if streams.problem:
         may_start = is_plain and job["Status"] == "pending" and not call.on("f")
-        raise Failure(streams.problem + f". `{call.command_for('logs -f', job_id)}` waits for the job" * may_start)
+        advice = f". `{call.command_for('logs -f', job_id)}` waits for the job" if may_start else ""
+        raise Failure(streams.problem + advice)
 
 
 def _only_launches_jobs(job: responses.Job) -> bool:

@@ -219,7 +219,9 @@ def _head(
     is_idle: bool,
 ) -> list[tuple[str, object]]:
     is_periodic, is_parameterized = job["Periodic"] is not None, job["ParameterizedJob"] is not None
-    detail = "sleeping" if endpoint and endpoint["State"] == "sleeping" else "idle" * is_idle
+    detail = "idle" if is_idle else ""
+    if endpoint and endpoint["State"] == "sleeping":
+        detail = "sleeping"
     facts: list[tuple[str, object]] = [
         ("ID", job["ID"]),
         ("Name", job["Name"]),

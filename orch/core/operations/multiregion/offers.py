@@ -162,7 +162,10 @@ def poll(snapshot: Snapshot, message: Message, context: Context) -> Outcome:
     """Report the job's status. The poll shows that the home region has stored the response to its offer."""
     known = offer_of(snapshot, message.namespace, message.job_id, message.origin)
     job = snapshot.job(message.namespace, message.job_id)
-    report = Report(state=GONE) if job is None else Report(job_status=job.status, state=states.STOPPED * job.stop)
+    if job is None:
+        report = Report(state=GONE)
+    else:
+        report = Report(job_status=job.status, state=states.STOPPED if job.stop else "")
     is_current = known is not None and known.stamp >= message.stamp
     if known is not None and is_current and (known.stamp > message.stamp or (known.is_acknowledged and job)):
         return Outcome(report)

@@ -53,7 +53,8 @@ def device_holders(placer: Placer, blocks: Iterable[tuple[int, int]]) -> str:
         return DEVICES_HELD
     holders = sorted(names)[:MAX_NAMES]
     holders += [f"{len(names) - MAX_NAMES} more"] if len(names) > MAX_NAMES else []
-    text = f"devices: {held} of {_counted(total, noun)} held by {', '.join(holders + ['Ray'] * bool(by_ray))}"
+    holders += ["Ray"] if by_ray else []
+    text = f"devices: {held} of {_counted(total, noun)} held by {', '.join(holders)}"
     return f"{text}; waiting for Ray to release {_counted(missing, noun)}" if missing else text
 
 

@@ -17,6 +17,7 @@ from orch.model.allocs.alloc import Allocation
 from orch.model.jobs.job import BATCH, SYSBATCH, SYSTEM
 from orch.model.jobs.resources import Resources
 from orch.model.tenants.quota import DEVICE, WHOLE, QuotaStatus, charge_of, held_on, with_more
+from orch.model.util.sizes import plural
 from orch.model.values import MINUTE
 
 UNITS: Final = ("MHz cpu", "MiB memory", "MiB disk")
@@ -157,7 +158,7 @@ def jobs_to_stop(trials: Trials) -> str:
     for name in chosen[::-1]:
         if (rest := [one for one in chosen if one != name]) and works(rest):
             chosen = rest
-    return f"stop or wait for job{'s' * (len(chosen) > 1)} {', '.join(chosen)}"
+    return f"stop or wait for {plural(len(chosen), 'job')} {', '.join(chosen)}"
 
 
 def time_limit(trials: Trials) -> str:

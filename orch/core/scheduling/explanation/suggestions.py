@@ -133,7 +133,12 @@ def _verified(
             scenario = step(scenario)
         if raises_quota and (raised := searches.higher_quota(trials, scenario)):
             text, scenario = f"{text} and, {raised[0]}", raised[1]
-        places = missing * trials.places_all(scenario) if proposal.is_whole else trials.places(scenario)
+        if not proposal.is_whole:
+            places = trials.places(scenario)
+        elif trials.places_all(scenario):
+            places = missing
+        else:
+            places = 0
         if places := min(places, proposal.places):
             found.append(Suggestion(text=text, places=places, nodes=proposal.nodes))
             is_capacity_enough = is_capacity_enough or not proposal.reasons

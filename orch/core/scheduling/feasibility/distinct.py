@@ -42,8 +42,8 @@ class DistinctProperty:
 
     def left(self) -> Ints:
         """The remaining uses of each value. The last element, for nodes without the property, allows none."""
-        left: Ints = np.append(np.maximum(self.limit - self.uses.use, 0), 0) * (not self.problem)
-        return left
+        left: Ints = np.append(np.maximum(self.limit - self.uses.use, 0), 0)
+        return np.zeros_like(left) if self.problem else left
 
     def allowed(self) -> Bools:
         """Rows whose value may be used once more."""

@@ -217,7 +217,7 @@ class Overlay:
     def _add_up(self, rows: Sequence[int], alloc: Allocation, sign: int) -> None:
         cpu, memory, disk = amounts_of(alloc.allocated_resources)
         is_special = not is_plain(alloc.allocated_resources)
-        change = (sign * cpu, sign * memory, sign * disk, sign, sign * is_special)
+        change = (sign * cpu, sign * memory, sign * disk, sign, sign if is_special else 0)
         self.is_special = self.is_special or is_special
         changes, fresh = self._changes, dict.fromkeys(rows, change)
         if len(fresh) == len(rows) and changes.keys().isdisjoint(fresh):

@@ -56,13 +56,19 @@ def by_likeness(old: Sequence[Any], new: Sequence[Any]) -> list[Pair]:
     free = dict(enumerate(new))
     pairs: list[Pair] = []
     for at, before in enumerate(old):
-        scores = {
-            place: 3 * (before.name == one.name) + 2 * (before.port_label == one.port_label) + (place == at)
-            for place, one in free.items()
-        }
+        scores = {place: _likeness(before, one, is_same_place=place == at) for place, one in free.items()}
         best = max(scores, key=lambda place: scores[place], default=-1)
         pairs.append((before, free.pop(best) if scores.get(best, 0) >= 3 else None))
     return pairs + [(None, one) for one in free.values()]
+
+
+def _likeness(old: Any, new: Any, *, is_same_place: bool) -> int:
+    score = 1 if is_same_place else 0
+    if old.name == new.name:
+        score += 3
+    if old.port_label == new.port_label:
+        score += 2
+    return score
 
 
 # --- diff rules -----------------------------------------------------------------------------------------------

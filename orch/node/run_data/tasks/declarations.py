@@ -81,7 +81,7 @@ class Declarations:
                 mode, count = self._files.read_bytes(f"{DIRECTORY}/{name}", MAX_REQUEST_BYTES).split()
                 expected = max(expected, int(count))
                 requests.append(request)
-                waiting += [request] * (mode == b"stored")
+                waiting += [request] if mode == b"stored" else []
         return Declaration(tuple(requests), tuple(waiting), expected)
 
     def beat(self) -> bool:

@@ -283,7 +283,7 @@ def _add_project(given: str, extras: list[str], groups: list[str], env: Mapping[
         _add_poetry(name, extras, groups, into=into)
     elif not is_uv and _builds(directory):
         _check_selection(document, [], groups)
-        into.pip.append(f"-e ./{name}" + f"[{','.join(extras)}]" * bool(extras))
+        into.pip.append(f"-e ./{name}[{','.join(extras)}]" if extras else f"-e ./{name}")
         into.pip += [f"--group {name}/pyproject.toml:{group}" for group in groups]
     elif not is_uv and lists and not groups:
         _check_selection({}, extras, groups)

@@ -40,7 +40,7 @@ class Offer(NamedTuple):
 def specifier_of(version: str) -> str:
     """`3.12` as `==3.12.*`; a specifier stays as it is. Empty if the text is neither."""
     if plain := re.fullmatch(r"(?:c?python[-@]?)?(\d(?:\.\d{1,3}){0,2})", version.strip()):
-        return f"=={plain[1]}" + ".*" * (plain[1].count(".") < 2)
+        return f"=={plain[1]}.*" if plain[1].count(".") < 2 else f"=={plain[1]}"
     return version.strip() if is_specifier(version) else ""
 
 

@@ -55,7 +55,7 @@ def _rows(text: str, standard: str, source: str) -> Iterator[tuple[int, list[str
     declared = re.match(r'"?sep=(.)"?\n', text)  # Excel's own line
     text = "\n" + text[declared.end() :] if declared else text
     first_line = re.sub(r'"[^"]*"', "", text.lstrip("\n").partition("\n")[0])
-    candidates = standard + _SPREADSHEET_DELIMITERS * (standard == ",")
+    candidates = standard + _SPREADSHEET_DELIMITERS if standard == "," else standard
     delimiter = declared[1] if declared else max(candidates, key=first_line.count)
     is_padded = f"{delimiter} " in first_line  # typed by hand; in a saved file, a leading space belongs to its cell
     number = 1

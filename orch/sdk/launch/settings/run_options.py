@@ -255,9 +255,10 @@ class RunOptions:
             raise BadRequest("an output or a checkpoint is a path inside the working directory, such as out/")
         if own and (self.root / own).is_file():
             log.warning("%r is a file here, but a directory in the run: a checkpoint names a directory", own)
+        default_checkpoint = CHECKPOINT if is_single else ""
         kept = {
             "outputs": [f"{CODE}/{name}" for name in names],
-            "checkpoint": f"{CODE}/{own}" if own else CHECKPOINT * is_single,
+            "checkpoint": f"{CODE}/{own}" if own else default_checkpoint,
             **self._data.fields(CODE, is_array=is_array),
         }
         return {name: value for name, value in kept.items() if value}

@@ -120,9 +120,8 @@ def _directives_of(line: str, number: int, ignored: frozenset[str]) -> list[Dire
     except BadOption as error:
         name = words[0].lstrip("-").partition("=")[0]
         is_unknown = not error.position and name not in GRAMMAR.names and name
-        raise BadLine(
-            number, f"{error}" + f". To run without it, pass -slurm-ignore {name}" * bool(is_unknown)
-        ) from None
+        advice = f". To run without it, pass -slurm-ignore {name}" if is_unknown else ""
+        raise BadLine(number, f"{error}{advice}") from None
     if end < len(words):
         raise BadLine(number, f"{words[end]!r:.60} is neither an option nor its value; a comment starts with #")
     return [Directive(option.name, option.value, number) for option in options if option.name not in ignored]

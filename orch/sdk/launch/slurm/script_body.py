@@ -101,7 +101,7 @@ def _problem(words: list[str], text: str, ignored: Collection[str]) -> tuple[str
             read_call(arguments, list(ignored))
         except Unsupported as error:
             is_certain = "$" not in str(error) and not (isinstance(error, BadOption) and "needs a value" in str(error))
-            return f"srun {error}", str(error) * is_certain
+            return f"srun {error}", str(error) if is_certain else ""
     return "", ""
 
 

@@ -480,5 +480,5 @@ def public_url(url: str) -> str:
     """A remote's address without its user, password and query. Empty for a local path, and for an unusual form."""
     place = r"[\w.-]+(?::\d+)?/[\w./~%+-]*"
     if parts := re.fullmatch(rf"((?:https?|ssh|git)://)(?:[^/?#]*@)?({place})(?:\?[^@]*)?", url):
-        return parts[1] + "git@" * url.startswith("ssh://git@") + parts[2]
+        return parts[1] + ("git@" if url.startswith("ssh://git@") else "") + parts[2]
     return url if re.fullmatch(r"git@[\w.-]+:[\w./~+-]+", url) else ""

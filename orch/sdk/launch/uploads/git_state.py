@@ -79,7 +79,7 @@ class GitState(NamedTuple):
 
     @property
     def label(self) -> str:
-        return self.commit + DIRTY_SUFFIX * bool(self.changed)
+        return self.commit + DIRTY_SUFFIX if self.changed else self.commit
 
 
 @contextmanager

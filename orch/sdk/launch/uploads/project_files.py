@@ -122,7 +122,7 @@ class Tree:
         for name, reason in self.skipped.items():
             path = f"{self.root}/{name}"
             is_directory = os.path.isdir(path) and not os.path.islink(path)
-            by_reason.setdefault(reason, []).append(name + "/" * is_directory)
+            by_reason.setdefault(reason, []).append(f"{name}/" if is_directory else name)
         lines = []
         for reason, names in by_reason.items():
             advice = _INCLUDING if reason in (_IGNORED, _LEAVING, _WRITTEN) else ""
@@ -143,7 +143,8 @@ def mode_of(descriptor: int, status: os.stat_result) -> int:
     """The mode that a newly opened file gets in the run."""
     mode = status.st_mode & MODE_BITS
     if WINDOWS:  # which has no execute bit
-        mode |= 0o111 * os.read(descriptor, 4).startswith((b"#!", b"\x7fELF"))
+        if os.read(descriptor, 4).startswith((b"#!", b"\x7fELF")):
+            mode |= 0o111
         os.lseek(descriptor, 0, os.SEEK_SET)
     return mode
 

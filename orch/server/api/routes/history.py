@@ -275,7 +275,7 @@ async def _content(
         if piece.is_partial and at == size:
             yield at, PARTIAL[tail.data.endswith(b"\n") :]
         return
-    data = marker * tail.is_cut + tail.data
+    data = marker + tail.data if tail.is_cut else tail.data
     if piece.is_partial and data:
         data = data.removesuffix(b"\n") + PARTIAL
     yield (start := start_in(len(data))), memoryview(data)[start:]

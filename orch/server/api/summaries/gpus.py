@@ -88,12 +88,12 @@ def gpu_totals(state: Snapshot, readable: Collection[str], idle: Mapping[str, Co
         taken = min(sum(share for _, share in card.shares) + card.is_rays, 1)
         model["Total"] += 1
         model["Ray" if card.is_rays else "Held"] += taken
-        model["Idle"] += taken * is_idle
+        model["Idle"] += taken if is_idle else 0.0
         model["Free" if card.is_usable else "Unavailable"] += 1 - taken
         for alloc, share in card.shares:
             team = teams[alloc.namespace if alloc.namespace in readable else ""]
             team["Held"] += share
-            team["Idle"] += share * is_idle
+            team["Idle"] += share if is_idle else 0.0
     for job, evaluation in (yield from waiting_jobs(state)):
         for group, task in ((one, item) for one in job.task_groups for item in one.tasks):
             if amount := gpus_of(task) * missing_count(job, group, evaluation):
@@ -125,7 +125,8 @@ def gpu_holders(state: Snapshot, job: Job) -> Steps[dict[str, object]]:
 
     def row(key: tuple[str, str]) -> dict[str, str | float]:
         limits = [deadline_of(state, alloc) for alloc, _ in jobs[key]]
-        return {"Namespace": key[0], "JobID": key[1], "GPUs": amounts[key], "Deadline": all(limits) * max(limits)}
+        deadline = max(limits) if all(limits) else 0
+        return {"Namespace": key[0], "JobID": key[1], "GPUs": amounts[key], "Deadline": deadline}
 
     return {
         "Jobs": [row(key) for key in largest[:MAX_HOLDERS]],

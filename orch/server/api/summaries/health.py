@@ -115,7 +115,8 @@ def _problems(found: Condition, now: int) -> Iterator[HealthProblem]:
         yield HealthProblem(kind=health(alloc, now), message=message, alloc_id=alloc.id, name=alloc.name, task=task)
     for members in found.tally.stalled[:MAX_BROKEN]:
         message, first = describe_stall(found.job, members), members[0]
-        yield HealthProblem(kind=STALLED, message=message, alloc_id=first.id, name=first.name * (len(members) == 1))
+        name = first.name if len(members) == 1 else ""
+        yield HealthProblem(kind=STALLED, message=message, alloc_id=first.id, name=name)
     if found.missing:
         yield HealthProblem(kind=MISSING, message=f"{found.missing} allocation(s) cannot be placed")
 

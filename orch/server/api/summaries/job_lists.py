@@ -127,7 +127,7 @@ def _first_rows(
         for kind, count in index.finished().items():
             if _is_listed(query, kind.status, is_child=kind.is_child):
                 rest[kind.status] += count
-                orders += [(index, kind)] * (query.text("status") in ("", kind.status))
+                orders += [(index, kind)] if query.text("status") in ("", kind.status) else []
     settled = yield from with_statuses(
         state, indexes, newest_settled(state, orders, page_number(query) * PAGE_SIZE), now
     )
@@ -191,7 +191,7 @@ def job_overview(state: Snapshot, query: Query, now: int) -> Steps[dict[str, obj
         jobs[one.state] += 1
         allocations.update(one.tally.counts)
         allocations["unplaced"] += one.unplaced
-        troubled += [Listed(one.job, one.state)] * (one.state in ATTENTION)
+        troubled += [Listed(one.job, one.state)] if one.state in ATTENTION else []
         if one.state not in ATTENTION and _has_failed_release(state, one.job):
             reverted.append(one.job)
     for index in indexes:
