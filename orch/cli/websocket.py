@@ -22,17 +22,15 @@ BULK_BYTES: Final = 16 << 10
 
 
 class _BulkFrame(websocket.ABNF):
-    """A frame whose mask is zero, because websocket-client takes longer to apply a mask than all else takes.
+    """A frame that NumPy masks, because websocket-client takes longer for that than all else takes."""
 
-    A mask keeps a payload from looking like an HTTP request to a proxy, which base64 without a line end cannot.
-    """
+    def _get_masked(self, mask_key: str | bytes) -> bytes:
+        import numpy as np  # a slow import, which only bulk input pays for
 
-    def format(self) -> bytes:
-        self.mask_value = 0
-        unmasked = memoryview(super().format())
-        header = bytearray(unmasked[: -len(self.data)])
-        header[1] |= 0x80
-        return b"".join((header, bytes(4), unmasked[len(header) :]))
+        assert isinstance(mask_key, bytes) and isinstance(self.data, bytes)
+        size = len(self.data)
+        words = np.frombuffer(self.data + bytes(-size % 4), np.uint32) ^ np.frombuffer(mask_key, np.uint32)
+        return mask_key + words.view(np.uint8)[:size].data
 
 
 class WebSocket:
