@@ -15,7 +15,8 @@ from collections.abc import Sequence
 from msgspec.structs import asdict
 
 from orch.model.allocs import alloc as alloc_status
-from orch.model.allocs.alloc import Allocation, index_in
+from orch.model.allocs.alloc import Allocation
+from orch.model.allocs.index import index_in
 from orch.model.allocs.slots import SYSTEM_RETRY_DELAY, Slot
 from orch.model.scheduling.deployment import FAILED, PAUSED
 from orch.reconcile.facts import health_of, indexes_of
@@ -77,7 +78,7 @@ class Admission(GroupHistory):
 
     def is_added(self, name: str) -> bool:
         """Whether only the current release's higher count asks for the slot of this name."""
-        return self.earlier_count <= index_in(name) < self.group.count
+        return self.earlier_count <= index_in(name, self.job.id, self.group.name) < self.group.count
 
     def may_fall_back(self, slot: Slot) -> bool:
         """Whether the scheduler may fill an empty slot with the stable version, if the current release finds no node.
@@ -94,7 +95,8 @@ class Admission(GroupHistory):
             return False
         holder = self.holders.get(slot)
         if not is_rolling(self.group.update):
-            is_of_earlier_count = index_in(slot[0]) >= self.group.count  # its holder may have been collected
+            index = index_in(slot[0], self.job.id, self.group.name)
+            is_of_earlier_count = index >= self.group.count  # its holder may have been collected
             return is_of_earlier_count if holder is None else not self.is_current(holder)
         if holder is None or not self.is_current(holder) or holder.is_canary:
             return True

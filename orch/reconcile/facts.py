@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from orch.model.allocs.alloc import LOST, TASK_DEAD, UNKNOWN, Allocation, AllocState
+from orch.model.allocs.index import index_in
 from orch.model.jobs.job import Job, TaskGroup
 from orch.model.values import SECOND
 
@@ -17,15 +18,8 @@ MIN_STOP_TIME: Final = 5 * SECOND
 
 
 def indexes_of(allocs: Sequence[Allocation]) -> list[int]:
-    """The name indexes of allocations, which must all belong to one group."""
-    if not allocs:
-        return []
-    start = len(allocs[0].job_id) + len(allocs[0].task_group) + 2
-    digits = [alloc.name[start:-1] for alloc in allocs]
-    try:
-        return list(map(int, digits))
-    except ValueError:
-        return [int(text) if text.isdecimal() else 0 for text in digits]
+    """The index of each allocation."""
+    return [index_in(alloc.name, alloc.job_id, alloc.task_group) for alloc in allocs]
 
 
 def in_order(allocs: Sequence[Allocation]) -> list[Allocation]:

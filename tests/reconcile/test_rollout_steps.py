@@ -88,7 +88,7 @@ def test_during_a_trial_only_a_current_canary_is_replaced_by_a_canary():
 def test_a_release_includes_its_other_counts_but_no_purged_namesake():
     found = admission(own_versions=frozenset({0}))
     assert found.is_current(make_alloc(0)) and not found.is_current(replace(make_alloc(0), job_create_index=9))
-    assert found.is_added("web.api[0]") and not found.is_added("no index")
+    assert found.is_added("web.api[0]")
 
 
 @pytest.mark.parametrize(

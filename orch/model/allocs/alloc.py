@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 import msgspec
 
+from orch.model.allocs.index import index_in
 from orch.model.jobs.resources import AllocatedResources
 from orch.model.record import Record
 from orch.model.runs.usage import Usage
@@ -293,9 +294,8 @@ class Allocation(Record, gc=False):
 
     @property
     def index(self) -> int:
-        """The index of the allocation's slot, such as 3 for `web.api[3]`; 0 for a name of another form (R-123)."""
-        digits = self.name[len(self.job_id) + len(self.task_group) + 2 : -1]
-        return int(digits) if digits.isdecimal() else 0
+        """The index of the allocation's slot, such as 3 for `web.api[3]`."""
+        return index_in(self.name, self.job_id, self.task_group)
 
     @property
     def failing_checks(self) -> tuple[CheckState, ...]:
@@ -335,9 +335,3 @@ class Allocation(Record, gc=False):
 def alloc_name(job_id: str, group: str, index: int) -> str:
     """The name of the allocation with this index: `web.api[3]` (R-123)."""
     return f"{job_id}.{group}[{index}]"
-
-
-def index_in(name: str) -> int:
-    """The index in a name, for a caller without the `Allocation`; -1 for a name without an index."""
-    digits = name.rpartition("[")[2].removesuffix("]")
-    return int(digits) if digits.isdecimal() else -1

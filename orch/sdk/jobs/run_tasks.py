@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from orch.model import responses
+from orch.model.allocs.index import index_in
 from orch.model.errors import BadRequest, Forbidden, NotFound, Unavailable
 from orch.model.jobs.state import State
 from orch.model.run_data.names import LAUNCH_SUFFIX
@@ -111,7 +112,8 @@ def running_tasks(
     next_line = QUIET_SECONDS
     while True:
         allocs = api.get_job_allocations(job.id, namespace=job.namespace).send(client)
-        by_rank = {_rank_of(alloc): alloc for alloc in sorted(allocs, key=lambda alloc: alloc["CreateIndex"])}
+        oldest_first = sorted(allocs, key=lambda alloc: alloc["CreateIndex"])
+        by_rank = {index_in(alloc["Name"], job.id, alloc["TaskGroup"]): alloc for alloc in oldest_first}
         live = {number: alloc for number, alloc in by_rank.items() if _is_live(alloc)}
         ranks = [rank, *(sorted(live.keys() - {rank}) if with_others else ())]
         if rank not in live:
@@ -123,10 +125,6 @@ def running_tasks(
             tell(f"Waiting while run {job.id} starts ({seconds:.0f} s)")
             next_line += PROGRESS_SECONDS
         time.sleep(POLL_SECONDS)
-
-
-def _rank_of(alloc: responses.AllocationListStub) -> int:
-    return int(alloc["Name"].rpartition("[")[2].removesuffix("]"))
 
 
 def _is_live(alloc: responses.AllocationListStub) -> bool:

@@ -11,7 +11,7 @@ from orch.cli.command import Call, command, option
 from orch.cli.display.terminal import one_line
 from orch.cli.failure import Failure
 from orch.cli.lookup import find_job
-from orch.model.allocs.alloc import index_in
+from orch.model.allocs.index import index_in
 from orch.model.errors import Forbidden, OrchError
 from orch.model.runs.stacks import AllocStacks, odd_ones, report
 from orch.sdk.client import api
@@ -36,9 +36,10 @@ def stacks(call: Call) -> int:
         raise Failure(f'Job "{job_id}" has no running allocation. `{call.command_for("job status", job_id)}` says why.')
     is_gang = bool((job.get("Orch") or {}).get("Gang"))
     order = {group["Name"]: place for place, group in enumerate(job["TaskGroups"])}
-    allocs.sort(key=lambda one: (order.get(one["TaskGroup"], len(order)), index_in(one["Name"]), one["ID"]))
+    indexes = {one["ID"]: index_in(one["Name"], job_id, one["TaskGroup"]) for one in allocs}
+    allocs.sort(key=lambda one: (order.get(one["TaskGroup"], len(order)), indexes[one["ID"]], one["ID"]))
     before = {name: sum(group["Count"] for group in job["TaskGroups"][:place]) for name, place in order.items()}
-    ranks = [before.get(one["TaskGroup"], 0) + index_in(one["Name"]) for one in allocs]
+    ranks = [before.get(one["TaskGroup"], 0) + indexes[one["ID"]] for one in allocs]
     is_numbered = (is_gang or len(order) == 1) and len(set(ranks)) == len(ranks)
     with ThreadPoolExecutor(PARALLEL_READS) as pool:
         read = pool.map(lambda one: _read(call, one["ID"], one["NodeName"]), allocs)

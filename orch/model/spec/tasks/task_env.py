@@ -151,7 +151,7 @@ def _variables(load: Workload, directories: TaskDirs, node: Mapping[str, str]) -
     """Merge the variable sources. Later sources win, and may refer to variables from earlier sources."""
     variables = {name: value for name, value in _given(load, directories) if value}
     variables.update(_limits(load))
-    variables.update(gang_variables(load.job, load.alloc, int(_index(load.alloc)), load.task))
+    variables.update(gang_variables(load.job, load.alloc, load.alloc.index, load.task))
     variables.update(endpoint_variables(load.job, load.alloc))
     variables.update(env_ports.of(load.alloc, load.group, load.task, load.driver_ports, load.network))
     variables.update(_tokens(load.tokens, directories))
@@ -184,7 +184,7 @@ def _given(load: Workload, directories: TaskDirs) -> Iterator[tuple[str, str]]:
     yield "NOMAD_ALLOC_ID", alloc.id
     yield "NOMAD_SHORT_ALLOC_ID", alloc.id[:8]
     yield "NOMAD_ALLOC_NAME", alloc.name
-    yield "NOMAD_ALLOC_INDEX", _index(alloc)
+    yield "NOMAD_ALLOC_INDEX", str(alloc.index)
     yield "NOMAD_TASK_NAME", load.task.name if load.task else ""
     yield "NOMAD_GROUP_NAME", load.group.name
     yield "NOMAD_JOB_ID", job.id
@@ -194,12 +194,6 @@ def _given(load: Workload, directories: TaskDirs) -> Iterator[tuple[str, str]]:
     yield "NOMAD_REGION", load.region
     yield "NOMAD_NAMESPACE", alloc.namespace
     yield "NOMAD_PARENT_CGROUP", load.node.cgroup_parent
-
-
-def _index(alloc: Allocation) -> str:
-    """The allocation index, from the allocation's name (R-123)."""
-    digits = alloc.name[len(alloc.job_id) + len(alloc.task_group) + 2 : -1]
-    return str(int(digits)) if digits.isascii() and digits.isdecimal() else "0"
 
 
 def _limits(load: Workload) -> dict[str, str]:

@@ -11,6 +11,7 @@ import msgspec
 
 from orch.core.run_data.tree import Paths, is_within
 from orch.formats import run_meta
+from orch.model.allocs.alloc import alloc_name
 from orch.model.allocs.gang import rank_of
 from orch.model.jobs.job import BATCH, Task
 from orch.model.run_data.data_refs import ITEMS, inputs_of, published_by
@@ -110,8 +111,8 @@ def group_slots(context: TaskContext) -> list[str]:
     alloc, job = context.alloc.alloc, context.alloc.job
     if alloc.gang is not None or job.type != BATCH or has_items(job):
         return []
-    group = alloc.name.rpartition("[")[0]
-    return [_slot(f"{group}[{index}]/", context.name) for index in range(context.alloc.group.count)]
+    names = (alloc_name(alloc.job_id, alloc.task_group, index) for index in range(context.alloc.group.count))
+    return [_slot(f"{name}/", context.name) for name in names]
 
 
 def _slot_of(context: TaskContext) -> str:
