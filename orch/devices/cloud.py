@@ -14,6 +14,7 @@ import re
 import urllib.request
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
+from functools import cache
 from pathlib import Path
 from typing import Any, Final, final
 from urllib.error import HTTPError
@@ -130,15 +131,19 @@ def _is_final(error: Exception) -> bool:
     return isinstance(error, HTTPError) and error.code < 500 and error.code not in (408, 410, 429)
 
 
+@cache
+def _opener() -> urllib.request.OpenerDirector:
+    """Without a proxy, because the metadata address is local to this host. Each new opener loads the host's CAs."""
+    return urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+
 def _get(url: str, headers: Mapping[str, str], *, method: str = "GET", proof: str = "") -> str:
     """The body of a response.
 
     `proof`: a header that the response must have, `NAME: VALUE`. Raises: OSError, ValueError.
     """
     request = urllib.request.Request(url, headers=dict(headers), method=method)
-    # no proxy: the metadata address is local to this host
-    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    with opener.open(request, timeout=TIMEOUT) as response:
+    with _opener().open(request, timeout=TIMEOUT) as response:
         name, _, value = proof.partition(": ")
         if proof and response.headers.get(name) != value:
             raise ValueError(f"{url} is not the expected cloud metadata service")

@@ -66,12 +66,10 @@ class Keyring:
         """A new active root key. Generation is slow, so do not call this on an event loop."""
         own = b"" if self._master else os.urandom(KEY_BYTES)
         wrapping = AESGCM(self._master or own)
-        signer = rsa.generate_private_key(public_exponent=65537, key_size=RSA_BITS)
-        der = signer.private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption())
         wrapped = {
             "Provider": "aead",
             "WrappedDataEncryptionKey": _encrypt(wrapping, os.urandom(KEY_BYTES), key_id),
-            "WrappedRSAKey": _encrypt(wrapping, der, key_id),
+            "WrappedRSAKey": _encrypt(wrapping, new_signing_key(), key_id),
             "KeyEncryptionKey": b64encode(own).decode(),
         }
         return RootKey(key_id=key_id, algorithm=ALGORITHM, state="active", wrapped_keys=(wrapped,), create_time=now)
@@ -153,11 +151,19 @@ class Keyring:
         wrapping = AESGCM(self._wrapping_key(key))
         try:
             data_key = _decrypt(wrapping, wrapped["WrappedDataEncryptionKey"], key.key_id)
-            signer = load_der_private_key(_decrypt(wrapping, wrapped["WrappedRSAKey"], key.key_id), None)
+            der = _decrypt(wrapping, wrapped["WrappedRSAKey"], key.key_id)
         except InvalidTag as error:
             raise StorageError(f"root key {key.key_id} is damaged") from error
+        # The decryption has authenticated a key that `make` generated, so testing its primes again only takes time.
+        signer = load_der_private_key(der, None, unsafe_skip_rsa_key_validation=True)
         assert isinstance(signer, rsa.RSAPrivateKey), "root keys sign with RSA"
         return _Opened(AESGCM(data_key), RSAKey.import_key(signer))
+
+
+def new_signing_key() -> bytes:
+    """A private RSA key in DER."""
+    signer = rsa.generate_private_key(public_exponent=65537, key_size=RSA_BITS)
+    return signer.private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption())
 
 
 def key_id_of(token: str) -> str:
