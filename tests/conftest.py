@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import atexit
+import functools
 import gc
+import itertools
 import logging
 import math
 import os
+import re
 import shutil
 import signal
 import sys
@@ -17,7 +20,9 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
+from orch.common.platform import disk
 from orch.common.platform.memory_tuning import freeze_heap
+from orch.common.storage import keyring
 from orch.common.storage.wal import WriteAheadLog
 from orch.sdk.launch import transfers
 from scripts.lanes import LANES, is_in_lane, lanes_of_file
@@ -59,6 +64,10 @@ wait.max_backoff = 0.05  # many conditions send a request, and take CPU time fro
 transfers.QUIET_SECONDS = math.inf  # on a busy machine, even a small transfer would add its progress to stderr
 # A server reads a whole log segment when it starts. Servers in other processes keep the real segment size.
 WriteAheadLog.__init__.__kwdefaults__["segment_bytes"] = 4 << 20
+# Generating an RSA key is the largest part of a cluster's start. So a process's root keys repeat after sixteen.
+_signing_key = functools.cache(lambda _, generate=keyring.new_signing_key: generate())
+_key_numbers = itertools.cycle(range(16))
+keyring.new_signing_key = lambda: _signing_key(next(_key_numbers))
 
 
 class _Loggers(dict):
@@ -100,6 +109,9 @@ _OF_RAY_INTERNALS = ("tests/common/rpc/test_ray_internals.py", "tests/cluster/de
 """These start no cluster, but depend on the release of Ray."""
 _EXTENDED_TIMEOUT = 1200
 """The budget of a whole lane."""
+_SLOW_TIER = "slow and not extended"
+_MARKS_SLOW = re.compile(rb"mark\.slow|\bJOURNEY\b|import \*")
+"""What the text of each file with a slow test has. The slow tier's five workers import no other test files."""
 
 
 def _subject(test_id: str) -> str:
@@ -137,11 +149,25 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """A lane does not import the test files of other lanes."""
+    """A lane or the slow tier does not import the test files that have none of its tests."""
+    if not collection_path.match("test_*.py"):
+        return None
+    if config.getoption("markexpr") == _SLOW_TIER:
+        return not _MARKS_SLOW.search(collection_path.read_bytes()) or None
     lane = config.getoption("lane")
-    if lane is None or LANES[lane].repeats or not collection_path.match("test_*.py"):
+    if lane is None or LANES[lane].repeats:
         return None
     return lane not in lanes_of_file(collection_path.relative_to(config.rootpath).as_posix()) or None
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report(collector: pytest.Collector):
+    """One worker at a time imports a test file, so that only the first rewrites its assertions and compiles it."""
+    if not isinstance(collector, pytest.Module) or not hasattr(collector.config, "workerinput"):
+        return (yield)
+    with collector.path.open("rb") as file:
+        disk.lock(file.fileno(), wait=True)
+        return (yield)
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -151,6 +177,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     So one docker daemon and one Ray cluster exist at a time. Every other package is a group of its own, which keeps
     its tests on the cluster that they share.
     """
+    for path in {item.path for item in items if item.get_closest_marker("slow")}:
+        assert _MARKS_SLOW.search(path.read_bytes()), f"the slow tier would miss {path}: extend `_MARKS_SLOW`"
     config.hook.pytest_deselected(items=[item for item in items if not _is_selected(config, item)])
     items[:] = [item for item in items if _is_selected(config, item)]
     for item in items:

@@ -17,6 +17,7 @@ from pathlib import Path
 
 from uv import find_uv_bin
 
+from tests.support import installed_bytecode
 from tests.support.network import Network, network, run
 from tests.support.wait import wait_until
 
@@ -58,7 +59,7 @@ class Hosts:
             shutil.copytree(package, site / package.name, ignore=shutil.ignore_patterns("tests"))
         python = top / "venv" / "bin" / "python"
         programs = {
-            "pip": f'#!/bin/sh\nexec {python} -m pip "$@"\n',
+            "pip": f'#!/bin/sh\n{python} -m pip "$@" && exec {python} -I {installed_bytecode.__file__}\n',
             "ray": f"#!{python}\nfrom ray.scripts.scripts import main\nmain()\n",
             "scp": SCP,
         }
