@@ -39,5 +39,5 @@ def read_waiting(ray_dir: Path) -> set[str] | None:
     """What the agent has published."""
     try:
         return set((ray_dir / WAITING_FILE).read_text().split())
-    except OSError:
+    except OSError, UnicodeDecodeError:
         return None

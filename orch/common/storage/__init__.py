@@ -1,7 +1,8 @@
 """What servers and nodes keep on disk: the Raft log, snapshots, identity, keys, audit log and node database.
 
 Guarantee. Whatever `sync` returned for survives a crash of the process, the kernel or the power supply. Later
-corruption is detected and never served; the error names the file and the offset.
+corruption of the log or a snapshot is detected and never served; the error names the file. The identity and the rows of
+the node database have no checksum, so damage that leaves them readable goes unnoticed.
 
 The write-ahead log is a series of preallocated segment files. Everything saved between two `sync` calls is one frame
 with one checksum, written at once and followed by one fdatasync. Only the last frame can therefore be torn by a crash.

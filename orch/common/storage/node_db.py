@@ -41,7 +41,7 @@ CREATE TABLE IF NOT EXISTS quarantine (kind TEXT, key TEXT, value BLOB, reason T
 
 
 class _CorruptError(sqlite3.DatabaseError):
-    """SQLite's integrity check failed."""
+    """SQLite's integrity check failed, or the schema is not the one that was written."""
 
 
 def _is_corruption(error: sqlite3.DatabaseError) -> bool:
@@ -131,6 +131,7 @@ class NodeDatabase:
     def _connect(self) -> sqlite3.Connection:
         self._make_private()
         connection = sqlite3.connect(self._path, timeout=LOCK_SECONDS, check_same_thread=False, isolation_level=None)
+        connection.text_factory = lambda text: text.decode(errors="replace")  # or one damaged key would hide all rows
         try:
             connection.execute("PRAGMA journal_mode = WAL")
             connection.execute("PRAGMA synchronous = FULL")
@@ -138,6 +139,12 @@ class NodeDatabase:
             if problem != "ok":
                 raise _CorruptError(problem)
             connection.executescript(_SCHEMA)
+            columns = {name for _, name, *_ in connection.execute("PRAGMA table_info(records)")}
+            if not columns >= {"kind", "key", "value"}:
+                raise _CorruptError("the table of records lacks a column")
+        except UnicodeDecodeError:  # SQLite's error quotes the damaged schema
+            connection.close()
+            raise _CorruptError("the schema is malformed") from None
         except BaseException:
             connection.close()
             raise

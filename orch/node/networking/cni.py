@@ -111,7 +111,7 @@ class CniNetworks:
     ) -> NetworkStatus:
         """Attach a namespace to a network. Idempotent. Raises: DriverError, and leaves nothing behind."""
         record = self._directory / f"{alloc_id}.json"
-        if record.exists() and (known := json.loads(record.read_text())).get("result"):
+        if (known := _load(record)) and known.get("result"):
             return _status(known["result"])
         network = _read(self._config_dir, self._described).get(name)
         if network is None:
@@ -124,7 +124,7 @@ class CniNetworks:
                 raise DriverError(f'the CNI argument "{key}" must not contain ";", or "=" in its name')
         task = Attachment(network=network, namespace=namespace, ports=_mappings(ports), arguments=dict(arguments))
         self._directory.mkdir(parents=True, exist_ok=True)
-        record.write_text(json.dumps(task))
+        _save(record, task)
         result: Result | None = None
         try:
             for plugin in _plugins(network):
@@ -133,7 +133,7 @@ class CniNetworks:
             with contextlib.suppress(DriverError):  # the teardown is retried later
                 self.remove(alloc_id)
             raise
-        record.write_text(json.dumps({**task, "result": result or {}}))
+        _save(record, {**task, "result": result or {}})
         return _status(result or {})
 
     def hung_directory(self) -> str:
@@ -147,9 +147,9 @@ class CniNetworks:
     def remove(self, alloc_id: str) -> None:
         """Tear down an allocation's network. Idempotent; call again after a DriverError."""
         record = self._directory / f"{alloc_id}.json"
-        if not record.exists():
+        if (task := _load(record)) is None:
+            record.unlink(missing_ok=True)
             return
-        task: Attachment = json.loads(record.read_text())
         problems = []
         for plugin in reversed(_plugins(task["network"])):
             try:
@@ -204,6 +204,26 @@ class CniNetworks:
             "CNI_ARGS": ";".join(f"{key}={value}" for key, value in arguments.items()),
         }
         return _response(f"CNI plugin {kind}", command, [str(program)], settings, environment)
+
+
+def _save(record: Path, task: Attachment) -> None:
+    draft = record.with_suffix(".draft")
+    draft.write_text(json.dumps(task))
+    draft.replace(record)
+
+
+def _load(record: Path) -> Attachment | None:
+    """None if the record is missing or damaged. Records are not synced, so a power loss may leave one empty."""
+    try:
+        task: Attachment = json.loads(record.read_text())
+        if task.keys() >= {"namespace", "ports", "arguments"} and "name" in task["network"]:
+            return task
+    except FileNotFoundError:
+        return None
+    except ValueError, KeyError, TypeError, AttributeError:
+        pass
+    log.warning("%s is damaged: the CNI plugins may keep what they have set up for that allocation", record)
+    return None
 
 
 def _read[T](directory: Path, work: Callable[[], T]) -> T:

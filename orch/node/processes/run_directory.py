@@ -56,7 +56,7 @@ def read_exit(directory: Path) -> ExitResult:
     """The exit that this run directory records, once its supervisor is gone."""
     try:
         return exit_result(json.loads((directory / "exit.json").read_text()))
-    except OSError, ValueError:
+    except OSError, ValueError, KeyError:
         kill_orphan(directory)
         return ExitResult(error="the supervisor of the task exited unexpectedly: its exit code is lost")
 
