@@ -53,7 +53,7 @@ from orch.sdk.launch.retries import patiently
 from orch.server.api.backup import pack_parts
 from orch.server.run_data.store import ROUND_SECONDS
 from tests.support import bucket as loopback
-from tests.support.store_world import World, world_of
+from tests.support.store_world import StoreCluster, world_of
 
 RANKS: Final = 64
 MIB: Final = 1 << 20
@@ -265,7 +265,7 @@ def measure_migration(gigabytes: int, directory: Path) -> None:
 # --- the requests of a generation ------------------------------------------------------------------------------------
 
 
-def store_part(world: World, increments: Increments, files: list[Entry], log: bytes, part: Part) -> int:
+def store_part(world: StoreCluster, increments: Increments, files: list[Entry], log: bytes, part: Part) -> int:
     """Store unchanged files and a log, as a node's `Uploader` does. Returns the number of messages."""
     messages = []
 

@@ -20,7 +20,7 @@ from orch.cli.display.terminal import Output
 from orch.model.serving.endpoints import token_digest
 from orch.sdk.client.contexts import Context, Contexts
 from tests.support.cli import Run, use_terminal
-from tests.support.history import World, batch, world_of
+from tests.support.history import HistoryCluster, batch, world_of
 from tests.support.serving import endpoint_job, ingresses
 from tests.support.wait import wait_until
 
@@ -47,7 +47,7 @@ SEQUENCE = re.compile(r"\x1b\[[?\d;]*[A-Za-z]")
 IN_COLUMNS = re.compile(r"\S  +\S|^    \S")
 
 
-def fill(world: World, data: Path) -> None:
+def fill(world: HistoryCluster, data: Path) -> None:
     put, named = world.client.put, {"Name": LONG, "Description": PROSE}
     limits = [{"Region": "global", "RegionLimit": {"CPU": 100000, "MemoryMB": 100000}}]
     put(f"/v1/quota/{LONG}", {**named, "Limits": limits})
@@ -87,7 +87,7 @@ def fill(world: World, data: Path) -> None:
 
 
 @pytest.fixture
-def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
+def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[HistoryCluster]:
     with (
         world_of(tmp_path_factory.mktemp("widths"), {"acl_enabled": "1"}, is_started=False, node_pool=LONG) as made,
         ingresses(made.cluster),
@@ -103,7 +103,9 @@ def words(text: str) -> set[str]:
 
 
 @pytest.mark.slow
-def test_every_listing_fits_80_columns(world: World, run: Run, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_every_listing_fits_80_columns(
+    world: HistoryCluster, run: Run, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     Contexts(os.environ).save(LONG, Context(address=world.address, namespace=LONG))
     missing = [name for name in tree.COMMANDS if name.endswith(" list") and not any(name in one for one in LISTINGS)]

@@ -9,11 +9,11 @@ from tests.guarantees.properties import check_state
 from tests.guarantees.search import explore
 from tests.support.checker.actions import play
 from tests.support.checker.scopes import SCOPES, Scope
-from tests.support.checker.world import World, health_of
+from tests.support.checker.world import CheckedCluster, health_of
 
 
 def replay(scope: Scope, sequence: str) -> None:
-    world = World(scope)
+    world = CheckedCluster(scope)
     for name in sequence.split(","):
         play(world, *filter(None, [name.strip()]))
         rollout = world.deployment.status_description if world.deployment else "no deployment"

@@ -6,10 +6,10 @@ from orch.model.allocs.alloc import Allocation
 from orch.model.jobs.job import TaskGroup
 from orch.model.nodes.node import Node
 from tests.support.checker.scopes import JOB, NODE_GPUS
-from tests.support.checker.world import World
+from tests.support.checker.world import CheckedCluster
 
 
-def room(world: World, node: Node, group: TaskGroup, slot: int, leaving: Allocation | None = None) -> int:
+def room(world: CheckedCluster, node: Node, group: TaskGroup, slot: int, leaving: Allocation | None = None) -> int:
     """How many copies of the group's slot fit on the node, once `leaving` has stopped."""
     scope = world.scope
     if not node.is_ready or any(constraint.operand == "=" for constraint in group.constraints):
@@ -29,7 +29,7 @@ def room(world: World, node: Node, group: TaskGroup, slot: int, leaving: Allocat
     return max(0, min(limits))
 
 
-def fits(world: World, group: TaskGroup, slot: int, leaving: Allocation | None = None) -> bool:
+def fits(world: CheckedCluster, group: TaskGroup, slot: int, leaving: Allocation | None = None) -> bool:
     return any(room(world, node, group, slot, leaving) for node in world.state.nodes())
 
 
@@ -37,7 +37,7 @@ def slot_of(alloc: Allocation) -> int:
     return int(alloc.name.partition("[")[2].removesuffix("]"))
 
 
-def _group(world: World, alloc: Allocation) -> TaskGroup:
+def _group(world: CheckedCluster, alloc: Allocation) -> TaskGroup:
     return world.state.job_of(alloc).group(alloc.task_group)
 
 

@@ -11,10 +11,10 @@ from orch.model.jobs.job import Job
 from orch.model.nodes.node import Node
 from orch.model.scheduling.deployment import Deployment
 from tests.support.checker.scopes import JOB
-from tests.support.checker.world import World, health_of, release_in
+from tests.support.checker.world import CheckedCluster, health_of, release_in
 
 
-def fingerprint(world: World) -> bytes:
+def fingerprint(world: CheckedCluster) -> bytes:
     state = world.state
     allocs = sorted(state.allocs(), key=lambda alloc: (alloc.name, alloc.create_index, alloc.node_name))
     numbers = {alloc.id: number for number, alloc in enumerate(allocs)}
@@ -48,11 +48,11 @@ def _groups(job: Job) -> object:
     return [(release_in(job, group.name), group.count) for group in job.task_groups]
 
 
-def _left(time: int, world: World) -> int:
+def _left(time: int, world: CheckedCluster) -> int:
     return max(time - world.now, 0) if time else -1
 
 
-def _alloc(alloc: Allocation, numbers: dict[str, int], world: World) -> object:
+def _alloc(alloc: Allocation, numbers: dict[str, int], world: CheckedCluster) -> object:
     tracker = alloc.reschedule_tracker
     followup = world.state.eval(alloc.followup_eval_id)
     deployment = world.state.deployment(alloc.deployment_id)
@@ -68,7 +68,7 @@ def _alloc(alloc: Allocation, numbers: dict[str, int], world: World) -> object:
     )
 
 
-def _deployment(deployment: Deployment, numbers: dict[str, int], world: World) -> object:
+def _deployment(deployment: Deployment, numbers: dict[str, int], world: CheckedCluster) -> object:
     groups = {
         name: replace(
             group,
@@ -80,7 +80,7 @@ def _deployment(deployment: Deployment, numbers: dict[str, int], world: World) -
     return deployment.job_version, deployment.status, deployment.status_description, groups
 
 
-def _node(node: Node | None, world: World) -> object:
+def _node(node: Node | None, world: CheckedCluster) -> object:
     if node is None:
         return None
     drain = node.drain_strategy

@@ -1,4 +1,4 @@
-"""Guarantees 1, 6 and 8, which are about a state's future. `World` checks the others at every write."""
+"""Guarantees 1, 6 and 8, which are about a state's future. `CheckedCluster` checks the others at every write."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ from tests.guarantees.fingerprint import fingerprint
 from tests.guarantees.indexes import check_indexes
 from tests.support.checker.actions import actions, play
 from tests.support.checker.scopes import JOB
-from tests.support.checker.world import World, release_in
+from tests.support.checker.world import CheckedCluster, release_in
 
 HEALING_TICKS = 16
 JOBS = [("default", JOB)]
 
 
-def check_state(world: World) -> None:
+def check_state(world: CheckedCluster) -> None:
     """Check copies of the world. Raises: Violation."""
     plain = world.copy()
     plain.is_busy = False
@@ -46,13 +46,13 @@ def check_state(world: World) -> None:
     check_indexes(plain, heal)
 
 
-def _heal_alone(world: World) -> None:
+def _heal_alone(world: CheckedCluster) -> None:
     heal(world)
     if _restore_nodes(world):
         heal(world, "once all nodes are back")
 
 
-def heal(world: World, phase: str = "once faults stop") -> None:
+def heal(world: CheckedCluster, phase: str = "once faults stop") -> None:
     """Let time pass until nothing changes. Every slot must then be filled, or wait visibly for capacity."""
     last = fingerprint(world)
     for _ in range(HEALING_TICKS):
@@ -66,20 +66,20 @@ def heal(world: World, phase: str = "once faults stop") -> None:
             raise Violation("guarantee 1", f"{phase}, group {group.name} {problem}")
 
 
-def _check_losses(world: World) -> None:
+def _check_losses(world: CheckedCluster) -> None:
     for alloc in world.allocs():
         node = world.state.node(alloc.node_id)
         if alloc.client_status == RUNNING and not alloc.is_terminal and (node is None or node.status != READY):
             raise Violation("guarantee 1", f"{alloc.name} counts as running, and its node is unreachable")
 
 
-def _evaluate_sysbatch(world: World) -> None:
+def _evaluate_sysbatch(world: CheckedCluster) -> None:
     """A node that joins does not evaluate a sysbatch job, so the guarantees hold from its next evaluation on."""
     if world.scope.kind == "sysbatch":
         world.evaluate(JOBS)
 
 
-def _awaits_system_retry(world: World) -> bool:
+def _awaits_system_retry(world: CheckedCluster) -> bool:
     """Whether the first evaluation after a system allocation's crash is still delayed.
 
     A follow-up counts only for a crash of this moment, which shares an evaluation that is due soon.
@@ -89,20 +89,20 @@ def _awaits_system_retry(world: World) -> bool:
     return world.scope.kind == "system" and any(has_crashed or not evaluation.previous_eval for evaluation in delayed)
 
 
-def _restore_nodes(world: World) -> bool:
+def _restore_nodes(world: CheckedCluster) -> bool:
     names = [name for name, _ in actions(world) if name.startswith(("reconnect", "open", "release"))]
     play(world, *names)
     _evaluate_sysbatch(world)
     return bool(names)
 
 
-def _outcome(world: World) -> list[tuple[str, str]]:
+def _outcome(world: CheckedCluster) -> list[tuple[str, str]]:
     """A system job retries a crashing release for ever, so whether that release runs now depends on the moment."""
     running = sorted((alloc.task_group, world.release_of(alloc)) for alloc in world.running())
     return [one for one in running if not (world.scope.kind == "system" and one[1].startswith("bad"))]
 
 
-def _problem(world: World, group: TaskGroup) -> str:
+def _problem(world: CheckedCluster, group: TaskGroup) -> str:
     """What is wrong with a group that has had time to heal."""
     job = world.job
     if job.stop or not group.count:
@@ -128,7 +128,7 @@ def _problem(world: World, group: TaskGroup) -> str:
     return (_hidden_lack(world) if len(filled) < min(counts) else "") or _stuck_rollout(world, group)
 
 
-def _system_problem(world: World, group: TaskGroup, filled: list[Allocation]) -> str:
+def _system_problem(world: CheckedCluster, group: TaskGroup, filled: list[Allocation]) -> str:
     empty = [node for node in world.state.nodes() if node.is_ready and all(one.node_id != node.id for one in filled)]
     targets = _targets(world, group)
     if any(all(room(world, node, target, 0) for target in targets) for node in empty):
@@ -137,7 +137,7 @@ def _system_problem(world: World, group: TaskGroup, filled: list[Allocation]) ->
     return _hidden_lack(world) if empty and has_slots else _stuck_rollout(world, group)
 
 
-def _gang_problem(world: World, group: TaskGroup) -> str:
+def _gang_problem(world: CheckedCluster, group: TaskGroup) -> str:
     running = world.running()
     if running:
         attempt = running[0].job_version, running[0].gang  # each version counts its attempts from 1
@@ -151,7 +151,7 @@ def _gang_problem(world: World, group: TaskGroup) -> str:
     return _hidden_lack(world)
 
 
-def _hidden_lack(world: World) -> str:
+def _hidden_lack(world: CheckedCluster) -> str:
     if not world.state.blocked_evals_by_job("default", JOB):
         return "has an empty slot, and no blocked evaluation"
     if "batch" not in world.job.type and (status := health(world)) != "degraded":
@@ -159,18 +159,18 @@ def _hidden_lack(world: World) -> str:
     return ""
 
 
-def _progress(world: World, group: TaskGroup) -> GroupDeployment:
+def _progress(world: CheckedCluster, group: TaskGroup) -> GroupDeployment:
     deployment = world.deployment
     groups = deployment.task_groups if deployment and world.guarantees.is_current(deployment) else {}
     return groups.get(group.name, GroupDeployment())
 
 
-def _is_rejected(world: World, group: TaskGroup) -> bool:
+def _is_rejected(world: CheckedCluster, group: TaskGroup) -> bool:
     """`Guarantees` checks that `rejected_groups` names only groups whose content has failed."""
     return bool(world.guarantees.rejected) or group.name in world.job.rejected_groups
 
 
-def _is_rolling_out(world: World, group: TaskGroup) -> bool:
+def _is_rolling_out(world: CheckedCluster, group: TaskGroup) -> bool:
     """Whether nothing but capacity can keep the current release from any slot."""
     progress = _progress(world, group)
     if _is_rejected(world, group) or progress.unhealthy_allocs or (progress.desired_canaries and not progress.promoted):
@@ -178,7 +178,7 @@ def _is_rolling_out(world: World, group: TaskGroup) -> bool:
     return world.deployment is None or world.deployment.status != "paused"
 
 
-def _targets(world: World, group: TaskGroup) -> list[TaskGroup]:
+def _targets(world: CheckedCluster, group: TaskGroup) -> list[TaskGroup]:
     """An empty slot must be filled if each of these fits."""
     if "batch" in world.job.type or group.name in world.guarantees.proven.get(world.job.create_index, ()):
         return [group]
@@ -192,11 +192,11 @@ def _targets(world: World, group: TaskGroup) -> list[TaskGroup]:
     return [stable.group(group.name), *([group] if has_slots and not _is_rejected(world, group) else [])]
 
 
-def _is_count_in_force(world: World, group: TaskGroup) -> bool:
+def _is_count_in_force(world: CheckedCluster, group: TaskGroup) -> bool:
     return world.is_scaled or world.job.is_stable_for(group.name) or world.job.type != "service" or group.name != "a"
 
 
-def _possible_counts(world: World, group: TaskGroup) -> list[int]:
+def _possible_counts(world: CheckedCluster, group: TaskGroup) -> list[int]:
     """A count that came with new content may wait for that content, and meanwhile an earlier count applies."""
     if _is_count_in_force(world, group):
         return [group.count]
@@ -205,7 +205,7 @@ def _possible_counts(world: World, group: TaskGroup) -> list[int]:
     return [version.group(group.name).count for version in versions if not stable or version.version >= stable.version]
 
 
-def _fills_slot(world: World, alloc: Allocation) -> bool:
+def _fills_slot(world: CheckedCluster, alloc: Allocation) -> bool:
     job = world.job
     if alloc.is_canary and job.type == "service":
         return False
@@ -235,7 +235,7 @@ def _fills_slot(world: World, alloc: Allocation) -> bool:
     return not alloc.is_terminal and any(allows_no_second_copy(other, world.state) for other in stopping)
 
 
-def _stuck_rollout(world: World, group: TaskGroup) -> str:
+def _stuck_rollout(world: CheckedCluster, group: TaskGroup) -> str:
     """A deployment updates what fits, and ends. It may wait for its user, an unreachable node or a service's room."""
     deployment = world.deployment
     is_reporting = all(
@@ -265,18 +265,18 @@ def _stuck_rollout(world: World, group: TaskGroup) -> str:
     return "has a deployment that neither ends nor can be promoted"
 
 
-def _update_fits(world: World, group: TaskGroup, alloc: Allocation) -> bool:
+def _update_fits(world: CheckedCluster, group: TaskGroup, alloc: Allocation) -> bool:
     if world.job.type in ("system", "sysbatch"):
         return room(world, world.state.node(alloc.node_id), group, 0, alloc) > 0
     return fits(world, group, slot_of(alloc), alloc)
 
 
-def _unexplained_wait(world: World) -> bool:
+def _unexplained_wait(world: CheckedCluster) -> bool:
     deployment = world.deployment
     return deployment is not None and deployment.status_description == "Deployment is running"
 
 
-def health(world: World) -> str:
+def health(world: CheckedCluster) -> str:
     """The job's health, as the API reports it."""
     steps = job_health(world.state, world.job.changed(), world.now)  # a copy, since the API caches by identity
     while True:

@@ -5,18 +5,18 @@ from __future__ import annotations
 from tests.guarantees.properties import check_state
 from tests.support.checker.actions import play, started
 from tests.support.checker.scopes import Scope
-from tests.support.checker.world import World
+from tests.support.checker.world import CheckedCluster
 
 THREE = Scope(count=3, cpu=900)
 CANARY = Scope(canary=1, cpu=900)
 APART = Scope(needs=("host",))
 
 
-def run(scope: Scope, sequence: str) -> World:
+def run(scope: Scope, sequence: str) -> CheckedCluster:
     return play(started(scope), *sequence.split(", "))
 
 
-def releases(world: World) -> str:
+def releases(world: CheckedCluster) -> str:
     return " ".join(sorted(world.release_of(alloc) for alloc in world.running() if alloc.task_group == "a"))
 
 

@@ -12,7 +12,7 @@ from tests.guarantees.fingerprint import fingerprint
 from tests.guarantees.properties import check_state
 from tests.support.checker.actions import Impossible, actions, play, started
 from tests.support.checker.scopes import Scope
-from tests.support.checker.world import World
+from tests.support.checker.world import CheckedCluster
 
 CHECK_EVERY = 8
 """A walk's writes are all checked, but healing a state costs as much as many actions."""
@@ -25,7 +25,7 @@ class Result:
     failures: dict[str, tuple[str, Violation]] = field(default_factory=dict)
     """For each kind of violation, a sequence from which no action can be removed."""
 
-    def fail(self, root: World, path: Sequence[str], error: Exception) -> None:
+    def fail(self, root: CheckedCluster, path: Sequence[str], error: Exception) -> None:
         violation = _as_violation(error)
         if kind_of(violation) not in self.failures:
             path, violation = shrunk(root, path, violation)
@@ -42,7 +42,7 @@ def explore(scope: Scope, depth: int, only: Collection[str] | None = None) -> Re
     root = started(scope)
     seen: set[bytes] = set()
 
-    def visit(parent: World, path: tuple[str, ...]) -> bool:
+    def visit(parent: CheckedCluster, path: tuple[str, ...]) -> bool:
         """Whether the path's last action leads to a new state without a violation."""
         try:
             world = play(parent.copy(), *path[-1:])
@@ -92,7 +92,7 @@ class Swarm:
         self._share = self._rng.choice((0.25, 0.4, 0.6))
         self._is_enabled = {"tick": True}
 
-    def choose(self, world: World, but: Collection[str] = ()) -> str:
+    def choose(self, world: CheckedCluster, but: Collection[str] = ()) -> str:
         kinds: dict[str, list[str]] = {}
         for name, _ in actions(world):
             if name not in but:
@@ -126,7 +126,7 @@ def wander(scope: Scope, seeds: Iterable[int], depth: int) -> Result:
     return result
 
 
-def shrunk(root: World, path: Sequence[str], violation: Violation) -> tuple[Sequence[str], Violation]:
+def shrunk(root: CheckedCluster, path: Sequence[str], violation: Violation) -> tuple[Sequence[str], Violation]:
     """Remove runs of actions, and then single actions, as long as the same kind of violation remains."""
     size = max(len(path) // 4, 1)
     while size:
@@ -141,7 +141,7 @@ def shrunk(root: World, path: Sequence[str], violation: Violation) -> tuple[Sequ
     return path, violation
 
 
-def _violation_after(root: World, path: Sequence[str]) -> Violation | None:
+def _violation_after(root: CheckedCluster, path: Sequence[str]) -> Violation | None:
     try:
         check_state(play(root.copy(), *path))
     except Impossible:

@@ -24,7 +24,7 @@ from orch.sim.job_states import JobStates
 from tests.support import run_blocks
 from tests.support.checker.actions import actions, play
 from tests.support.checker.scopes import JOB, SCOPES, Scope
-from tests.support.checker.world import World
+from tests.support.checker.world import CheckedCluster
 
 STEPS = 25
 HELD = {"Run": {"Script": {"KeepOnFailure": HOUR}}}
@@ -58,7 +58,7 @@ KINDS = {
 }
 
 
-class StateWorld(World):
+class StateWorld(CheckedCluster):
     """Checks states in place of the guarantees."""
 
     def __init__(self, scope):

@@ -17,21 +17,23 @@ from orch.model.values import SECOND
 from tests.guarantees.properties import check_state, health
 from tests.support.checker.actions import play, started
 from tests.support.checker.scopes import JOB, SCOPES, SINGLE, WAITS, Scope
-from tests.support.checker.world import World
+from tests.support.checker.world import CheckedCluster
 
 SYSTEM = Scope(kind="system", nodes=3, count=1)
 ROLE = [{"LTarget": "${meta.role}", "Operand": "!=", "RTarget": "edge"}]
 
 
-def run(scope: Scope, sequence: str) -> World:
+def run(scope: Scope, sequence: str) -> CheckedCluster:
     return play(started(scope), *sequence.split(", "))
 
 
-def versions(world: World) -> list[int]:
+def versions(world: CheckedCluster) -> list[int]:
     return sorted(alloc.job_version for alloc in world.running())
 
 
-def submit(world: World, release: str = "good", *, group: dict[str, Any] | None = None, **fields: Any) -> World:
+def submit(
+    world: CheckedCluster, release: str = "good", *, group: dict[str, Any] | None = None, **fields: Any
+) -> CheckedCluster:
     job = world.scope.job(release, world.scope.count) | fields
     job["TaskGroups"][0].update(group or {})
     world.ask("job.register", Job=job)
@@ -39,7 +41,7 @@ def submit(world: World, release: str = "good", *, group: dict[str, Any] | None 
     return world
 
 
-def change_node(world: World, **fields: Any) -> None:
+def change_node(world: CheckedCluster, **fields: Any) -> None:
     node = replace(world.state.node(world.node_ids[0]), **fields)
     world.write(nodes.register(world.state, node, now=world.now, ids=world.ids))
     world.settle()

@@ -7,15 +7,15 @@ import pytest
 from orch.core.job_state.state import job_state
 from tests.support.checker.actions import play, started
 from tests.support.checker.scopes import Scope
-from tests.support.checker.world import World
+from tests.support.checker.world import CheckedCluster
 
 
-def followed_deployment(world: World) -> str:
+def followed_deployment(world: CheckedCluster) -> str:
     requested = [evaluation for evaluation in world.state.evals() if evaluation.triggered_by.startswith("job-")]
     return max(requested, key=lambda evaluation: evaluation.create_index).deployment_id
 
 
-def has_reached(world: World, goal: str) -> bool:
+def has_reached(world: CheckedCluster, goal: str) -> bool:
     return job_state(world.state, world.job, world.now).goals[goal].reach == "reached"
 
 

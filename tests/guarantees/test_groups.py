@@ -13,14 +13,14 @@ from tests.guarantees.properties import check_state, health
 from tests.guarantees.rollouts import run
 from tests.support.checker.actions import play
 from tests.support.checker.scopes import JOB, Scope
-from tests.support.checker.world import World, release_in
+from tests.support.checker.world import CheckedCluster, release_in
 
 TWO = Scope(groups=2, cpu=900)
 SYSTEM = replace(TWO, kind="system", count=1)
 FAILED = "submit sick, wait, edit good, wait"
 
 
-def releases(world: World) -> str:
+def releases(world: CheckedCluster) -> str:
     groups = [sorted(world.release_of(one) for one in world.running() if one.task_group == name) for name in "ab"]
     return " | ".join(map(" ".join, groups))
 

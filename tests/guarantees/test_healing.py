@@ -6,7 +6,7 @@ import pytest
 
 from tests.support.checker.actions import play, started
 from tests.support.checker.scopes import Scope
-from tests.support.checker.world import World
+from tests.support.checker.world import CheckedCluster
 
 ROLLOUTS = {
     "steady": ((), "successful"),
@@ -19,7 +19,7 @@ ROLLOUTS = {
 LOSSES = ("crash a[1]", "stop a[1]", "drain 1", "down 1", "disconnect 1", "preempt 1")
 
 
-def good_copies(world: World) -> set[str]:
+def good_copies(world: CheckedCluster) -> set[str]:
     return {alloc.id for alloc in world.running() if world.release_of(alloc) == "good"}
 
 

@@ -13,7 +13,7 @@ from tests.guarantees.properties import check_state
 from tests.guarantees.rollouts import APART, CANARY, SHORT, THREE, check, releases, run
 from tests.support.checker.actions import play, started
 from tests.support.checker.scopes import JOB, SCOPES, SELF_STOP, SINGLE, TICK, WAITS, Scope
-from tests.support.checker.world import World, release_in
+from tests.support.checker.world import CheckedCluster, release_in
 
 SHARDS = Scope(nodes=3, count=3, needs=("volume",))
 FENCED = Scope(nodes=3, count=3, disconnect=SELF_STOP)
@@ -306,7 +306,7 @@ def test_plan_from_before_a_pause_does_not_end_the_pause() -> None:
     ["close 1, close 2", "submit large, preempt 2, down 1, collect, submit bad, pause, fail"],
 )
 def test_system_deployment_without_any_node_fails_at_its_deadline(sequence: str) -> None:
-    world = play(World(SCOPES["system"]), *sequence.split(", "), "submit nowhere", "wait")
+    world = play(CheckedCluster(SCOPES["system"]), *sequence.split(", "), "submit nowhere", "wait")
     assert world.deployment.lacks_capacity
     assert play(world, "submit good", "wait").deployment.job_version == world.job.version
 

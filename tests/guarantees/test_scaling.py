@@ -13,7 +13,7 @@ from tests.guarantees.properties import check_state
 from tests.guarantees.rollouts import APART, CANARY, SHORT, THREE, check, releases, run
 from tests.support.checker.actions import play
 from tests.support.checker.scopes import JOB, SCOPES, WAITS, Scope
-from tests.support.checker.world import World
+from tests.support.checker.world import CheckedCluster
 
 ONE = Scope(nodes=1, count=1, is_automatic=True)
 GAPS = SCOPES["gaps"]
@@ -40,7 +40,7 @@ def test_automatic_revert_within_a_release_keeps_a_scaled_count(start: str) -> N
     check(replace(ONE, cpu=900), f"{start}, scale 3, fail, wait", "good good good", "failed")
 
 
-def indexes(world: World) -> list[int]:
+def indexes(world: CheckedCluster) -> list[int]:
     return sorted(slot_of(alloc) for alloc in world.running())
 
 

@@ -20,7 +20,7 @@ from tests.guarantees.properties import check_state
 from tests.guarantees.search import explore, wander
 from tests.support.checker.actions import play
 from tests.support.checker.scopes import SCOPES, Scope
-from tests.support.checker.world import World
+from tests.support.checker.world import CheckedCluster
 
 
 @pytest.mark.parametrize("scope", SCOPES)
@@ -63,7 +63,7 @@ def test_five_steps_over_a_few_actions(scope: str, actions: str) -> None:
 @pytest.mark.parametrize("line", Path(__file__).with_name("replays.txt").read_text(encoding="utf-8").splitlines())
 def test_sequence_that_once_failed(line: str) -> None:
     scope, sequence = line.split(": ")
-    check_state(play(World(SCOPES[scope]), *sequence.split(", ")))
+    check_state(play(CheckedCluster(SCOPES[scope]), *sequence.split(", ")))
 
 
 def test_hunt_prints_a_shrunk_replay(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture) -> None:

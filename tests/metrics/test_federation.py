@@ -9,13 +9,13 @@ import aiohttp
 import pytest
 
 from tests.metrics.probe import Probe, above, moves
-from tests.support.regions import World, local_regions
+from tests.support.regions import FederatedRegions, local_regions
 
 pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
-async def world(tmp_path: Path) -> AsyncIterator[World]:
+async def world(tmp_path: Path) -> AsyncIterator[FederatedRegions]:
     async with local_regions(
         tmp_path, "east", "west", nodes=0, server_options={"authoritative_region": "east"}
     ) as made:
@@ -23,13 +23,13 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
 
 
 @pytest.fixture
-async def probe(world: World) -> AsyncIterator[Probe]:
+async def probe(world: FederatedRegions) -> AsyncIterator[Probe]:
     async with aiohttp.ClientSession(world["west"].address) as session:
         yield Probe(world["west"], session)
 
 
 @moves("orch.federation.{replication_lag,region_reachable}")
-async def test_a_partition_between_regions(probe: Probe, world: World) -> None:
+async def test_a_partition_between_regions(probe: Probe, world: FederatedRegions) -> None:
     healthy = {"orch.federation.region_reachable": 1, "orch.federation.replication_lag": 0}
     await probe.sees(healthy)
     world.cut("east", "west")

@@ -27,7 +27,7 @@ from orch.model.spec.intake.run_as import as_submitter
 from orch.model.tenants.security import NamespacePolicy
 from orch.server.api.encoding.wire import full
 from orch.server.api.filtering.evaluate import compile_filter
-from tests.support.batch_world import World, group
+from tests.support.batch_world import BatchWorld, group
 from tests.support.workload import mixed_job
 
 READS = {
@@ -141,7 +141,7 @@ def test_stored_allocations_share_their_metrics_and_add_nothing_to_a_full_collec
             assert one.metrics.unpacked().score_meta_data[0].node_id == one.node_id
             assert one.task_states and not any(map(gc.is_tracked, (one, one.metrics, one.task_states)))
 
-    world = World(3)
+    world = BatchWorld(3)
     world.submit("sweep", group(30, cpu=10))
     world.wait(2)
     check(world.store)

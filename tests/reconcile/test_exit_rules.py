@@ -13,7 +13,7 @@ from orch.core.watchers import clients
 from orch.model.allocs.alloc import Allocation
 from orch.model.allocs.exit_rules import MAX_REQUEUES, rule_of
 from orch.model.values import SECOND
-from tests.support.batch_world import HOUR, World, group
+from tests.support.batch_world import HOUR, BatchWorld, group
 
 RULES = {"FailOnExitCodes": [2], "RequeueOnExitCodes": [75]}
 RETRIES = {
@@ -22,14 +22,14 @@ RETRIES = {
 }
 
 
-def started(count: int, more: dict[str, Any] | None = None, **options: Any) -> World:
-    world = World(2)
+def started(count: int, more: dict[str, Any] | None = None, **options: Any) -> BatchWorld:
+    world = BatchWorld(2)
     world.submit("job", group(count, more=more, run_for="10h"), **RULES, **options)
     world.wait(2)
     return world
 
 
-def exit_with(world: World, alloc: Allocation, code: int) -> Allocation:
+def exit_with(world: BatchWorld, alloc: Allocation, code: int) -> Allocation:
     job = world.job("job")
     machine = AllocMachine(job.task_groups[0], job.type, now=world.now, draw=lambda: 0.0, is_gang=job.is_gang)
     machine.follow_rules(job.orch)
@@ -87,14 +87,14 @@ def test_requeues_end_at_their_limit() -> None:
     assert not rule_of([replace(report, requeues=MAX_REQUEUES)])
 
 
-def machine_of(world: World, alloc: Allocation, **known: Any) -> AllocMachine:
+def machine_of(world: BatchWorld, alloc: Allocation, **known: Any) -> AllocMachine:
     job = world.job("job")
     machine = AllocMachine(job.task_groups[0], job.type, now=world.now, draw=lambda: 0.0, is_gang=job.is_gang, **known)
     machine.follow_rules(job.orch, alloc.requeues)
     return machine
 
 
-def at_time_limit(world: World, alloc: Allocation) -> AllocMachine:
+def at_time_limit(world: BatchWorld, alloc: Allocation) -> AllocMachine:
     """The task has got its stop signal."""
     machine = machine_of(world, alloc, started_at=world.now - 10 * HOUR)
     machine.begin(world.now - SECOND)
@@ -103,11 +103,11 @@ def at_time_limit(world: World, alloc: Allocation) -> AllocMachine:
     return machine
 
 
-def limited(count: int, **options: Any) -> World:
+def limited(count: int, **options: Any) -> BatchWorld:
     return started(count, {"MaxRunDuration": 10 * HOUR}, RequeueAtTimeLimit=True, **options)
 
 
-def tell_servers(world: World, alloc: Allocation, machine: AllocMachine) -> None:
+def tell_servers(world: BatchWorld, alloc: Allocation, machine: AllocMachine) -> None:
     report = replace(alloc, client_status=machine.status[0], task_states=machine.states)
     world.write(clients.update_allocs(world.store.snapshot(), alloc.node_id, (report,), now=world.now, ids=world.ids))
 

@@ -9,13 +9,13 @@ from orch.core.scheduling import one_thread
 from orch.core.scheduling.evaluate import Evaluator
 from orch.core.watchers.nodes import miss_heartbeats
 from orch.model.values import SECOND
-from tests.support.batch_world import HOUR, World, group
+from tests.support.batch_world import HOUR, BatchWorld, group
 
 ONCE = {"Attempts": 1, "Unlimited": False, "Interval": HOUR, "Delay": 5 * SECOND, "DelayFunction": "constant"}
 
 
 def failing(nodes, count):
-    world = World(nodes)
+    world = BatchWorld(nodes)
     world.submit("bad", group(count, more={"ReschedulePolicy": ONCE}, exit_code=1, run_for="10s"))
     world.wait(5)
     return world
@@ -58,7 +58,7 @@ def test_a_failure_while_a_lost_allocation_may_still_run_gains_no_attempt():
         "Disconnect": {"StopOnClientAfter": 60 * SECOND},
         "Constraints": [{"Operand": "distinct_hosts"}],
     }
-    world = World(3)
+    world = BatchWorld(3)
     world.submit("bad", group(2, more=more, run_for="1h"))
     world.wait(5)
     lost, failed = world.live("bad")
@@ -87,7 +87,7 @@ def test_a_scheduler_with_a_slow_clock_drops_no_replacement(monkeypatch):
 
 
 def test_a_failure_that_another_failures_follow_up_sees_first_is_replaced():
-    world = World(1)
+    world = BatchWorld(1)
     world.submit("bad", group(2, more={"ReschedulePolicy": ONCE}, run_for="100s"))
     world.wait(5)
     first, second = world.live("bad")

@@ -16,7 +16,7 @@ from orch.common.integrations.webhooks import signature
 from orch.core.state.workloads.job_history import saved_allocs
 from orch.node import node_health
 from tests.support.chromium import BINARY, Page, chromium
-from tests.support.history import World, short_rounds, world_of  # noqa: F401
+from tests.support.history import HistoryCluster, short_rounds, world_of  # noqa: F401
 from tests.support.nvml import FakeNvml
 from tests.support.wait import wait_until
 from tests.support.webhook_receiver import Receiver, receiver  # noqa: F401
@@ -42,7 +42,7 @@ Alloc = dict[str, str]
 class Person:
     """Runs the CLI with one token."""
 
-    def __init__(self, world: World, token: str, directory: Path) -> None:
+    def __init__(self, world: HistoryCluster, token: str, directory: Path) -> None:
         self.token, self._directory = token, directory
         self._env = {"PATH": os.environ["PATH"], "ORCH_ADDR": world.address, "ORCH_TOKEN": token}
         self._env |= {"ORCH_NAMESPACE": "research", "NOMAD_CLI_SHOW_HINTS": "false"}
@@ -54,7 +54,7 @@ class Person:
         return done.stderr if code else done.stdout
 
 
-async def add_nodes(world: World) -> None:
+async def add_nodes(world: HistoryCluster) -> None:
     """Node nK has the GPU K."""
     for number in range(3):
         others = ",".join(f"GPU-{index}" for index in range(3) if index != number)
@@ -62,7 +62,7 @@ async def add_nodes(world: World) -> None:
         world.parts.start_node(f"n{number}", options=options)
 
 
-def training(world: World, job: str, attempt: int) -> dict[int, Alloc]:
+def training(world: HistoryCluster, job: str, attempt: int) -> dict[int, Alloc]:
     """The allocations by rank, once both have printed their first line."""
 
     def find() -> dict[int, Alloc]:
@@ -76,7 +76,7 @@ def training(world: World, job: str, attempt: int) -> dict[int, Alloc]:
     return wait_until(find, f"attempt {attempt}")
 
 
-def lose_node(world: World, alloc: Alloc) -> None:
+def lose_node(world: HistoryCluster, alloc: Alloc) -> None:
     name = alloc["NodeName"]
     world.parts.peers.remove(f"node-{name}")
     world.do(world.parts.nodes.pop(name).close(stop_tasks=True))
@@ -95,7 +95,7 @@ async def follow_link(page: Page, token: str, link: str, bad: Alloc, failed: All
     await page.see("quarantined", XID)
 
 
-async def in_the_browser(world: World, person: Person, link: str, bad: Alloc, failed: Alloc) -> None:
+async def in_the_browser(world: HistoryCluster, person: Person, link: str, bad: Alloc, failed: Alloc) -> None:
     """Follow the link while the servers have the job, and again when only history has the job."""
     async with chromium(world.parts.folder / "chromium") as browser:
         for _ in range(2):

@@ -19,7 +19,7 @@ from orch.sdk.jobs.handle import JobHandle
 from orch.task.entry import PLAN
 from tests.support.history import batch
 from tests.support.manifests import from_stored
-from tests.support.store_world import World
+from tests.support.store_world import StoreCluster
 from tests.support.threaded_cluster import threaded_cluster
 from tests.support.wait import wait_until
 
@@ -29,7 +29,7 @@ CODE = "local/code/"
 @contextmanager
 def small_world(directory, **settings):
     with threaded_cluster(directory, **settings) as cluster:
-        yield World(cluster)
+        yield StoreCluster(cluster)
 
 
 def in_code(*names):

@@ -23,7 +23,7 @@ def group(count: int, name: str = "g", *, cpu: int = 100, more: dict[str, Any] |
     return {"Name": name, "Count": count, "Tasks": [task], **NEVER_AGAIN, **(more or {})}
 
 
-class World(SmallWorld):
+class BatchWorld(SmallWorld):
     def __init__(self, size: int, **settings: Any) -> None:
         super().__init__(size, **settings)
         self._known: set[str] = set()

@@ -55,7 +55,7 @@ def user_job(name: str) -> dict[str, Any]:
     return {"ID": name, "Type": "service", "Datacenters": ["dc1"], "TaskGroups": [group]}
 
 
-class World:
+class CsiCluster:
     """A cluster whose nodes have the plugin, with a volume."""
 
     def __init__(self, cluster: LocalCluster, client: AsyncClient) -> None:
@@ -82,12 +82,12 @@ class World:
 
 
 @asynccontextmanager
-async def world(**options: str) -> AsyncIterator[World]:
+async def world(**options: str) -> AsyncIterator[CsiCluster]:
     with tempfile.TemporaryDirectory(prefix="csi", dir="/tmp") as directory:  # Unix socket paths must be short
         async with local_cluster(Path(directory), nodes=2, http=True, server_options=options) as cluster:
             client = AsyncClient(cluster.address)
             try:
-                found = World(cluster, client)
+                found = CsiCluster(cluster, client)
                 await found.prepare()
                 yield found
             finally:

@@ -20,7 +20,7 @@ def cards(name, count, vendor="nvidia", *, kind="gpu", locality=None, healthy=Tr
 H100, A100 = cards("NVIDIA H100 80GB", 8), cards("NVIDIA A100-SXM4", 8)
 
 
-class World(QuotaWorld):
+class GpuWorld(QuotaWorld):
     """Hosts of 100 cores at 3000 MHz and 1000 GiB, with the given device groups."""
 
     def __init__(self, *hosts):

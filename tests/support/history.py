@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 import subprocess
 import sys
@@ -16,7 +15,7 @@ from orch.core.state.workloads.job_history import histories
 from orch.model.levels import FORMAT_VERSION
 from orch.sdk.client.sync_client import Client
 from orch.sdk.launch.transfers import open_store
-from tests.support.threaded_cluster import threaded_cluster
+from tests.support.threaded_cluster import OperatedCluster, threaded_cluster
 from tests.support.wait import wait_until
 
 SHORT = {
@@ -48,16 +47,8 @@ def batch(name, script, *, task=None, group=None, **job):
     return {"ID": name, "Type": "batch", "TaskGroups": groups, **job}
 
 
-class World:
-    """`client` has a management token if ACLs are on."""
-
-    def __init__(self, cluster, has_acl):
-        self.cluster, self.parts, self.address = cluster, cluster.parts, cluster.address
-        self.token = Client(self.address).put("/v1/acl/bootstrap").data["SecretID"] if has_acl else ""
-        self.client = Client(self.address, token=self.token)
-
-    def do(self, work):
-        return asyncio.run_coroutine_threadsafe(work, self.cluster.loop).result(90)
+class HistoryCluster(OperatedCluster):
+    """Runs jobs to their end, and reads what history keeps of them."""
 
     async def start(self):
         for server in self.parts.servers.values():
@@ -105,7 +96,7 @@ class World:
 def world_of(directory, options, *, is_started=True, node=None, **settings):
     node = {"cpu_total_compute": "20000", "network_interface": "lo", "gc_disk_usage_threshold": "100", **(node or {})}
     with threaded_cluster(directory, server_options=options, options=node, **settings) as cluster:
-        world = World(cluster, "acl_enabled" in options)
+        world = HistoryCluster(cluster, "acl_enabled" in options)
         if is_started:
             world.do(world.start())
         yield world

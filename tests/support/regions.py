@@ -22,7 +22,7 @@ from tests.support.cluster import LocalCluster, until
 from tests.support.ports import free_port
 
 
-class World:
+class FederatedRegions:
     """The regions by name. Every server has an HTTP API; a cluster's `address` is that of server 1."""
 
     def __init__(self, directory: Path) -> None:
@@ -185,9 +185,9 @@ async def local_regions(
     servers: int = 1,
     nodes: int = 1,
     server_options: Mapping[str, str] = MappingProxyType({}),
-) -> AsyncIterator[World]:
-    """Regions that have joined each other. Without names the world is empty; see `World.start`."""
-    world = World(directory)
+) -> AsyncIterator[FederatedRegions]:
+    """Regions that have joined each other. Without names the world is empty; see `FederatedRegions.start`."""
+    world = FederatedRegions(directory)
     try:
         await asyncio.gather(*(world.start(one, servers=servers, nodes=nodes, options=server_options) for one in names))
         for name in names[1:]:

@@ -1,6 +1,5 @@
 """Real servers without nodes, and the store as a node and as a client see it."""
 
-import asyncio
 import io
 from contextlib import contextmanager
 from pathlib import Path
@@ -17,10 +16,9 @@ from orch.core.run_data.manifest import Entry, FileRole, Manifest
 from orch.core.state.run_data import stored
 from orch.model.run_data.stored import INPUT_NAME, Part
 from orch.sdk.client.run_data import open_remote
-from orch.sdk.client.sync_client import Client
 from orch.sdk.launch.retries import patiently
 from tests.support.history import batch
-from tests.support.threaded_cluster import threaded_cluster
+from tests.support.threaded_cluster import OperatedCluster, threaded_cluster
 from tests.support.wait import wait_until
 
 MIB = 1 << 20
@@ -54,14 +52,8 @@ def flip(path):
     path.write_bytes(data)
 
 
-class World:
-    def __init__(self, cluster):
-        self.cluster = cluster
-        self.parts = cluster.parts
-        self.client = Client(cluster.address)
-
-    def do(self, work):
-        return asyncio.run_coroutine_threadsafe(work, self.cluster.loop).result(90)
+class StoreCluster(OperatedCluster):
+    """Stores and reads run data as a node or a user would, and stops and starts servers."""
 
     def register(self, job="run", namespace="default", **fields):
         self.client.put("/v1/jobs", {"Job": batch(job, "true", Namespace=namespace, **fields)}, namespace=namespace)
@@ -119,7 +111,7 @@ class World:
 @contextmanager
 def world_of(directory, servers=1, options=None):
     with threaded_cluster(directory, servers=servers, nodes=0, schedulers=0, server_options=options or {}) as cluster:
-        world = World(cluster)
+        world = StoreCluster(cluster)
         world.elect(1)
         yield world
 

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Coroutine, Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from orch.core.state.snapshot import Snapshot
+from orch.sdk.client.sync_client import Client
 from tests.support.cluster import LocalCluster, local_cluster
 
 
@@ -28,6 +29,19 @@ class ThreadedCluster(NamedTuple):
             return look(self.parts.server.state())
 
         return asyncio.run_coroutine_threadsafe(read(), self.loop).result()
+
+
+class OperatedCluster:
+    """A threaded cluster with its operator's client, which has a management token if ACLs are on."""
+
+    def __init__(self, cluster: ThreadedCluster, has_acl: bool = False) -> None:
+        self.cluster, self.parts, self.address = cluster, cluster.parts, cluster.address
+        self.token = Client(self.address).put("/v1/acl/bootstrap").data["SecretID"] if has_acl else ""
+        self.client = Client(self.address, token=self.token)
+
+    def do[T](self, work: Coroutine[Any, Any, T]) -> T:
+        """Run a coroutine on the cluster's thread."""
+        return asyncio.run_coroutine_threadsafe(work, self.cluster.loop).result(90)
 
 
 @contextmanager

@@ -68,6 +68,10 @@ def test_each_directory_mirrors_a_package_or_is_a_listed_suite():
     assert directories - packages == SUITES.keys(), "move these tests to the directory of their source"
 
 
+def test_a_harness_is_named_for_its_subject():
+    assert [path for path in TESTS.rglob("*.py") if re.search(rb"(?m)^class World\b", path.read_bytes())] == []
+
+
 def test_helpers_come_from_the_own_directory_or_from_support():
     found = []
     for path in TESTS.rglob("*.py"):

@@ -10,26 +10,26 @@ from orch.model.allocs.alloc import Allocation
 from orch.model.command import EvalUpdate
 from orch.model.scheduling.evaluation import CANCELED, Evaluation
 from orch.model.values import SECOND
-from tests.support.batch_world import World, group
+from tests.support.batch_world import BatchWorld, group
 
 DELAYED = {"ReschedulePolicy": {"Unlimited": True, "Delay": 30 * SECOND, "DelayFunction": "constant"}}
 
 
-def service(count: int, **policies: object) -> World:
-    world = World(3)
+def service(count: int, **policies: object) -> BatchWorld:
+    world = BatchWorld(3)
     more = {**DELAYED, "Update": {"MaxParallel": 0}, "Constraints": [{"Operand": "distinct_hosts"}], **policies}
     world.submit("web", group(count, more=more, run_for="1h"), more={"Type": "service"})
     world.wait(5)
     return world
 
 
-def cut_off(world: World, alloc: Allocation) -> None:
+def cut_off(world: BatchWorld, alloc: Allocation) -> None:
     world.silent.add(alloc.node_id)
     world.write(nodes.miss_heartbeats(world.store.snapshot(), [alloc.node_id], now=world.now, ids=world.ids))
     world.settle()
 
 
-def cut_off_with_late_plan(world: World, alloc: Allocation) -> None:
+def cut_off_with_late_plan(world: BatchWorld, alloc: Allocation) -> None:
     """The plan is committed three seconds after its follow-up, so the allocation is awaited beyond the follow-up."""
 
     def delay_plan(_: object) -> None:
@@ -40,12 +40,12 @@ def cut_off_with_late_plan(world: World, alloc: Allocation) -> None:
     cut_off(world, alloc)
 
 
-def followup_of(world: World, alloc: Allocation) -> Evaluation:
+def followup_of(world: BatchWorld, alloc: Allocation) -> Evaluation:
     state = world.store.snapshot()
     return state.eval(state.alloc(alloc.id).followup_eval_id)
 
 
-def supersede(world: World, followup: Evaluation) -> None:
+def supersede(world: BatchWorld, followup: Evaluation) -> None:
     """The follow-up becomes due while a scheduler holds the job, and a newer evaluation waits too."""
     broker = world.queues.broker
     world.now = followup.wait_until - 2 * SECOND
@@ -58,7 +58,7 @@ def supersede(world: World, followup: Evaluation) -> None:
     broker.ack(held.id, token, now=world.now)
 
 
-def run_ahead_of_the_cancellation(world: World, *, lag: int) -> None:
+def run_ahead_of_the_cancellation(world: BatchWorld, *, lag: int) -> None:
     """Run the newer evaluation on a scheduler whose clock is behind."""
     ((newer, token),) = world.queues.broker.dequeue(("service",), 1, now=world.now)
     world.now -= lag
@@ -66,7 +66,7 @@ def run_ahead_of_the_cancellation(world: World, *, lag: int) -> None:
     world.now += lag
 
 
-def is_replaced(world: World, alloc: Allocation) -> bool:
+def is_replaced(world: BatchWorld, alloc: Allocation) -> bool:
     return any(other.name == alloc.name and other.id != alloc.id for other in world.live("web"))
 
 
@@ -127,7 +127,7 @@ def test_an_evaluation_ahead_of_the_followup_replaces_nothing() -> None:
 
 
 def test_a_replaced_allocation_does_not_fill_the_slot_of_a_later_followup() -> None:
-    world = World(4)
+    world = BatchWorld(4)
     more = {"Disconnect": {"StopOnClientAfter": 20 * SECOND}, "Constraints": [{"Operand": "distinct_hosts"}]}
     world.submit("web", group(2, more=more, run_for="1h"), more={"Type": "service"})
     world.wait(30)

@@ -11,7 +11,7 @@ from orch.core.scheduling.explanation.shortage import Size, shortage
 from orch.model.nodes.node import NodeCPU, NodeMemory
 from tests.support import run_blocks
 from tests.support.cases import cases
-from tests.support.gpu_world import GIB, H100, World, cards
+from tests.support.gpu_world import GIB, H100, GpuWorld, cards
 from tests.support.quota_world import QuotaWorld
 from tests.support.state_commands import make_job
 
@@ -44,7 +44,7 @@ def state_of(world, job_id, view=None):
     ),
 )
 def test_a_job_that_cannot_fit_has_numbers_for(gpus, asked, cause):
-    world = World([H100], [cards("L4", 2, healthy=False)])
+    world = GpuWorld([H100], [cards("L4", 2, healthy=False)])
     world.train("j", gpus, **asked)
     found = state_of(world, "j")
     assert (found.state, found.cause) == ("cannot fit", cause)
@@ -83,7 +83,7 @@ def test_a_run_on_three_nodes_with(sizes, cause):
     gpus=({"Devices": [{"Name": "gpu", "Count": 2}]}, {"Devices": [{"Name": "gpu", "Count": 6}]}, "GPUs"),
 )
 def test_a_waiting_job_names_the_largest_holder_first(small, large, noun):
-    world = World([H100])
+    world = GpuWorld([H100])
     for name, resources in (("small", small), ("large", large), ("waiter", large)):
         world.submit("default", name, **resources)
     found = state_of(world, "waiter")

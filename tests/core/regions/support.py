@@ -9,7 +9,7 @@ from asyncio.subprocess import PIPE, STDOUT
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from tests.support.regions import World
+from tests.support.regions import FederatedRegions
 from tests.support.wait import TIMEOUT
 
 
@@ -21,7 +21,7 @@ async def eventually(attempt: Callable[[], Awaitable[Any]]) -> Any:
     return result
 
 
-async def ok(world: World, name: str, method: str, target: str, body: Any = None, token: str = "") -> Any:
+async def ok(world: FederatedRegions, name: str, method: str, target: str, body: Any = None, token: str = "") -> Any:
     """The JSON of a successful response. The request is repeated while a connection between regions comes up."""
     key = {"Idempotency-Key": uuid.uuid4().hex}
 

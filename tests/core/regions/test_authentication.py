@@ -21,7 +21,7 @@ from orch.server.regions.service import _Collector
 from orch.server.server import Server
 from tests.core.regions.support import ok
 from tests.support.cluster import until
-from tests.support.regions import World, local_regions
+from tests.support.regions import FederatedRegions, local_regions
 from tests.support.wait import TIMEOUT
 
 OPTIONS = {"acl_enabled": "1", "audit.enabled": "1"}
@@ -46,7 +46,7 @@ class Recorder:
 
 
 @pytest.fixture
-async def world(tmp_path: Path) -> AsyncIterator[World]:
+async def world(tmp_path: Path) -> AsyncIterator[FederatedRegions]:
     async with local_regions(tmp_path) as made, asyncio.timeout(TIMEOUT):
         await made.start("eu", options=OPTIONS)
         yield made
@@ -66,11 +66,11 @@ async def status_as_server(server: Server) -> int:
     return response.reply().status
 
 
-async def bootstrap(world: World) -> Any:
+async def bootstrap(world: FederatedRegions) -> Any:
     return await ok(world, "eu", "PUT", "/v1/acl/bootstrap")
 
 
-async def test_every_service_needs_the_key_of_a_member(world: World) -> None:
+async def test_every_service_needs_the_key_of_a_member(world: FederatedRegions) -> None:
     server = world["eu"].server
     await join(server, (await bootstrap(world))["SecretID"])
     assert await status_as_server(server) == 200
@@ -92,7 +92,7 @@ async def test_every_service_needs_the_key_of_a_member(world: World) -> None:
     assert server.regions.names() == ("eu", "us")
 
 
-async def test_a_join_needs_a_management_token_and_is_audited(world: World) -> None:
+async def test_a_join_needs_a_management_token_and_is_audited(world: FederatedRegions) -> None:
     server, root = world["eu"].server, await bootstrap(world)
     policy = {"Name": "p", "Rules": 'operator { policy = "write" }'}
     await ok(world, "eu", "PUT", "/v1/acl/policy/p", policy, root["SecretID"])
@@ -110,7 +110,7 @@ async def test_a_join_needs_a_management_token_and_is_audited(world: World) -> N
     ]
 
 
-async def test_a_region_that_joined_before_the_bootstrap_has_no_rights(world: World) -> None:
+async def test_a_region_that_joined_before_the_bootstrap_has_no_rights(world: FederatedRegions) -> None:
     server = world["eu"].server
     await join(server)
     assert await status_as_server(server) == 403

@@ -23,7 +23,7 @@ from orch.server.regions.transport import GrpcStream
 from tests.core.regions.support import eventually, ok, orch
 from tests.support.cluster import until
 from tests.support.loop_bytes import LoopBytes
-from tests.support.regions import World, local_regions
+from tests.support.regions import FederatedRegions, local_regions
 from tests.support.secured import job_of, shell_task
 
 pytestmark = pytest.mark.slow
@@ -49,7 +49,7 @@ async def test_requests_of_every_kind_are_forwarded(tmp_path: Path) -> None:
         await _idempotency_and_errors(world)
 
 
-async def _job_with_blocking_query_and_events(world: World, session: aiohttp.ClientSession) -> str:
+async def _job_with_blocking_query_and_events(world: FederatedRegions, session: aiohttp.ClientSession) -> str:
     async with session.get(f"{world['eu'].address}/v1/event/stream?region=us&topic=Job") as events:
         waiting = asyncio.create_task(ok(world, "eu", "GET", "/v1/jobs?region=us&index=1&wait=2m"))
         await ok(world, "eu", "PUT", "/v1/jobs", {"Job": job_of("web", shell_task(SCRIPT), Region="us")})
@@ -62,7 +62,7 @@ async def _job_with_blocking_query_and_events(world: World, session: aiohttp.Cli
     return next(iter(world["us"].server.state().allocs())).id
 
 
-async def _files_logs_and_exec(world: World, session: aiohttp.ClientSession, alloc_id: str) -> None:
+async def _files_logs_and_exec(world: FederatedRegions, session: aiohttp.ClientSession, alloc_id: str) -> None:
     async def is_done() -> bool:
         return (
             await world.http("eu", "GET", f"/v1/client/fs/stat/{alloc_id}?region=us&path=t/local/done")
@@ -86,7 +86,7 @@ async def _files_logs_and_exec(world: World, session: aiohttp.ClientSession, all
         world.heal()
 
 
-async def _large_and_compressed_bodies(world: World, session: aiohttp.ClientSession) -> None:
+async def _large_and_compressed_bodies(world: FederatedRegions, session: aiohttp.ClientSession) -> None:
     await ok(world, "eu", "GET", "/v1/status/leader?region=us")
     padded = {"Items": {"k": "v"}, "Padding": random.Random(1).randbytes(400_000).hex()}
     await ok(world, "eu", "PUT", "/v1/var/x?region=us", padded)
@@ -96,7 +96,7 @@ async def _large_and_compressed_bodies(world: World, session: aiohttp.ClientSess
     assert [one["Path"] for one in await ok(world, "us", "GET", "/v1/vars")] == ["x", "y"]
 
 
-async def _idempotency_and_errors(world: World) -> None:
+async def _idempotency_and_errors(world: FederatedRegions) -> None:
     parent = job_of("a/b%c", shell_task("true"), Type="batch", ParameterizedJob={"Payload": "optional"})
     await ok(world, "eu", "PUT", "/v1/jobs?region=us", {"Job": parent})
     target, key = "/v1/job/a%2Fb%25c/dispatch?region=us", {"Idempotency-Key": "once"}
@@ -158,7 +158,7 @@ async def test_requests_reuse_streams_and_each_gets_its_own_response(
         assert await asyncio.gather(*map(read, range(5))) == list("01234")
 
 
-async def _is_served(world: World, target: str) -> bool:
+async def _is_served(world: FederatedRegions, target: str) -> bool:
     return (await world.http("eu", "GET", target)).status == 200
 
 

@@ -19,17 +19,17 @@ from orch.server.regions import joining
 from tests.core.regions.support import eventually, ok, orch
 from tests.support import certificates
 from tests.support.cluster import until
-from tests.support.regions import World, local_regions
+from tests.support.regions import FederatedRegions, local_regions
 
 pytestmark = pytest.mark.slow
 
 
-def addresses(world: World, name: str, region: str) -> list[str]:
+def addresses(world: FederatedRegions, name: str, region: str) -> list[str]:
     record = world[name].server.regions.peers().get(region)
     return [] if record is None else [one.address for one in record.servers]
 
 
-async def rejected(world: World, name: str, address: str, message: str) -> None:
+async def rejected(world: FederatedRegions, name: str, address: str, message: str) -> None:
     """A join fails with this message, and no cluster's membership changes."""
 
     def stored() -> list[object]:
@@ -111,7 +111,7 @@ async def test_duplicate_names_and_other_versions_are_rejected(tmp_path: Path) -
             await _send(world, "us", "eu", replace(first, protocol=PROTOCOL + 1))
 
 
-async def _send(world: World, name: str, other: str, first: Open) -> None:
+async def _send(world: FederatedRegions, name: str, other: str, first: Open) -> None:
     regions = world[name].server.regions
     with regions.joining():
         channel = await regions.links.connect(other, [world.api(other)], 60)
@@ -158,7 +158,7 @@ async def test_mutual_tls_checks_the_ca_the_dates_and_the_region(tmp_path: Path)
             await _send(world, "us", "eu", Open(protocol=PROTOCOL, region="ap", target="eu", service="offer"))
 
 
-async def _joins(world: World, name: str, other: str) -> bool:
+async def _joins(world: FederatedRegions, name: str, other: str) -> bool:
     """Whether a join succeeds. The API takes a few seconds to load renewed files."""
     try:
         await world.join(name, other)

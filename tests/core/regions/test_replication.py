@@ -10,7 +10,7 @@ import pytest
 
 from tests.core.regions.support import eventually, ok
 from tests.support.cluster import until
-from tests.support.regions import World, local_regions
+from tests.support.regions import FederatedRegions, local_regions
 
 pytestmark = pytest.mark.slow
 
@@ -19,7 +19,7 @@ READER = {"Name": "reader", "Rules": 'namespace "*" { policy = "read" }'}
 PUBLIC_KEY_URL = "https://issuer.invalid/keys"
 
 
-async def status_of(world: World, name: str, token: str) -> Any:
+async def status_of(world: FederatedRegions, name: str, token: str) -> Any:
     return await ok(world, name, "GET", "/v1/operator/federation", token=token)
 
 
@@ -39,7 +39,7 @@ async def test_objects_replicate_and_a_partitioned_region_catches_up(tmp_path: P
         await _namespace_in_use_is_retained(world, root)
 
 
-async def _write_every_kind_in_the_follower(world: World, root: str) -> Any:
+async def _write_every_kind_in_the_follower(world: FederatedRegions, root: str) -> Any:
     async def put(path: str, body: Any) -> Any:
         return await ok(world, "us", "PUT", f"/v1/{path}", body, root)
 
@@ -64,7 +64,7 @@ async def _write_every_kind_in_the_follower(world: World, root: str) -> Any:
     return reader
 
 
-async def _local_tokens_stay_local(world: World, root: str) -> str:
+async def _local_tokens_stay_local(world: FederatedRegions, root: str) -> str:
     local = str((await ok(world, "us", "PUT", "/v1/acl/token", {"Type": "management"}, root))["SecretID"])
     assert await ok(world, "eu", "GET", "/v1/jobs?region=us", token=local) == []
     assert (await world.http("us", "GET", "/v1/jobs?region=eu", token=local)).status == 403
@@ -73,7 +73,7 @@ async def _local_tokens_stay_local(world: World, root: str) -> str:
     return local
 
 
-async def _partition(world: World, root: str, reader: Any, local: str) -> None:
+async def _partition(world: FederatedRegions, root: str, reader: Any, local: str) -> None:
     world.cut("eu", "us")
     await ok(world, "eu", "DELETE", f"/v1/acl/token/{reader['AccessorID']}", token=root)
     await world.restart("us")
@@ -89,7 +89,7 @@ async def _partition(world: World, root: str, reader: Any, local: str) -> None:
     assert (await status_of(world, "us", local))["Replication"]["IsFollowing"]
 
 
-async def _namespace_in_use_is_retained(world: World, root: str) -> None:
+async def _namespace_in_use_is_retained(world: FederatedRegions, root: str) -> None:
     await ok(world, "us", "PUT", "/v1/var/v?namespace=team", {"Items": {"k": "v"}}, root)
     await until(lambda: not world["eu"].server.regions.duties.peers["us"].error)
     in_use = await world.http("us", "DELETE", "/v1/namespace/team", token=root)

@@ -17,7 +17,7 @@ from orch.model.allocs.exit_rules import REQUEUE
 from orch.model.nodes.node import READY
 from orch.model.scheduling.evaluation import Evaluation
 from orch.model.values import SECOND
-from tests.support.batch_world import HOUR, World, group
+from tests.support.batch_world import HOUR, BatchWorld, group
 from tests.support.quota_world import QuotaWorld
 
 WHOLE_NODE = 3500
@@ -29,8 +29,8 @@ def restarts(attempts: int = 3, delay: int = 20) -> dict:
     return {"RestartPolicy": {"Attempts": attempts, "Delay": delay * SECOND, "Interval": 9 * HOUR, "Mode": "fail"}}
 
 
-def with_gang(size: int, members: int = 2, policy: dict | None = None, priority: int = 50, **options) -> World:
-    world = World(size)
+def with_gang(size: int, members: int = 2, policy: dict | None = None, priority: int = 50, **options) -> BatchWorld:
+    world = BatchWorld(size)
     world.write(bootstrap(world.store.snapshot(), now=world.now, ids=world.ids))
     members = group(members, cpu=WHOLE_NODE, more=policy or restarts(), kill_after="3s", **LONG)
     world.submit("gang", members, more={"Priority": priority}, Gang=True, **options)
@@ -38,21 +38,21 @@ def with_gang(size: int, members: int = 2, policy: dict | None = None, priority:
     return world
 
 
-def queue(world: World, name: str = "waiter", priority: int = 10, cpu: int = WHOLE_NODE) -> None:
+def queue(world: BatchWorld, name: str = "waiter", priority: int = 10, cpu: int = WHOLE_NODE) -> None:
     world.submit(name, group(1, cpu=cpu, **LONG), more={"Priority": priority})
     world.wait(2)
 
 
-def places(world: World) -> dict[str, str]:
+def places(world: BatchWorld) -> dict[str, str]:
     return {one.name: one.node_id for one in world.live("gang")}
 
 
-def waiting(world: World, name: str = "waiter"):
+def waiting(world: BatchWorld, name: str = "waiter"):
     (blocked,) = world.store.snapshot().blocked_evals_by_job("default", name)
     return blocked.waiting
 
 
-def report(world: World, alloc: Allocation, status: str, *events: TaskEvent) -> None:
+def report(world: BatchWorld, alloc: Allocation, status: str, *events: TaskEvent) -> None:
     state = TaskState(state="dead", failed=status == FAILED, finished_at=world.now, events=events)
     update = Allocation(id=alloc.id, node_id=alloc.node_id, client_status=status, task_states={"t": state})
     world.write(clients.update_allocs(world.store.snapshot(), alloc.node_id, (update,), now=world.now, ids=world.ids))
@@ -115,7 +115,7 @@ def test_a_rank_leaves_a_node_that_could_not_start_it():
 
 
 def test_a_gang_returns_to_its_value_of_gang_within():
-    world = World(7)  # dc2 has three nodes; dc1 and dc3 have two
+    world = BatchWorld(7)  # dc2 has three nodes; dc1 and dc3 have two
     world.submit("short", group(4, cpu=WHOLE_NODE, more={"Constraints": [OUTSIDE_DC2]}))
     world.wait(2)
     members = group(2, cpu=WHOLE_NODE, more=restarts(delay=1), **LONG)
@@ -228,7 +228,7 @@ def test_a_lost_host_costs_no_attempt_although_its_peer_fails_first(attempts):
     assert world.store.snapshot().alloc(lost.id).termination_reason == "lost"
 
 
-def outcome(world: World) -> str:
+def outcome(world: BatchWorld) -> str:
     return job_outcome(world.store.snapshot(), world.job("gang")).status
 
 

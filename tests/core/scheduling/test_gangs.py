@@ -15,24 +15,24 @@ from orch.core.state.workloads.holds import GANG, failure_of, held_jobs
 from orch.core.watchers import clients
 from orch.model.scheduling.evaluation import Evaluation
 from orch.model.values import SECOND
-from tests.support.batch_world import HOUR, World, group
+from tests.support.batch_world import HOUR, BatchWorld, group
 
 WHOLE_NODE = 3500
 LONG = {"run_for": "1h"}
 
 
-def _view(world: World) -> ClusterView:
+def _view(world: BatchWorld) -> ClusterView:
     view = ClusterView()
     view.apply(world.store.view_delta(0))
     return view
 
 
-def _attempts(world: World, job_id: str = "gang") -> list[int]:
+def _attempts(world: BatchWorld, job_id: str = "gang") -> list[int]:
     return [one.gang.number for one in world.live(job_id)]
 
 
 def test_gang_holds_nothing_until_all_groups_fit() -> None:
-    world = World(3)
+    world = BatchWorld(3)
     world.submit("other", group(1, cpu=WHOLE_NODE))
     world.wait(2)
     world.submit("gang", group(1, "chief", cpu=WHOLE_NODE), group(2, "worker", cpu=WHOLE_NODE), Gang=True)
@@ -51,7 +51,7 @@ def test_gang_holds_nothing_until_all_groups_fit() -> None:
 
 
 def test_applier_rejects_the_whole_plan_if_one_node_does_not_fit() -> None:
-    world = World(2)
+    world = BatchWorld(2)
     world.submit("gang", group(2, cpu=WHOLE_NODE), Gang=True)
     view = _view(world)
     evaluation = Evaluation(id="e", namespace="default", job_id="gang", type="batch")
@@ -63,7 +63,7 @@ def test_applier_rejects_the_whole_plan_if_one_node_does_not_fit() -> None:
 
 
 def test_most_constrained_group_of_a_gang_gets_its_node() -> None:
-    world = World(2)
+    world = BatchWorld(2)
     for number in (1, 2):
         pinned = {"Constraints": [{"LTarget": "${attr.rack}", "Operand": "=", "RTarget": f"r{number}"}]}
         world.submit(f"gang{number}", group(1, "big", cpu=3600), group(1, "pinned", cpu=1000, more=pinned), Gang=True)
@@ -73,7 +73,7 @@ def test_most_constrained_group_of_a_gang_gets_its_node() -> None:
 
 
 def test_gang_within_picks_the_fullest_datacenter_that_fits() -> None:
-    world = World(7)  # dc2 has three nodes; dc1 and dc3 have two
+    world = BatchWorld(7)  # dc2 has three nodes; dc1 and dc3 have two
     within = {"Gang": True, "GangWithin": "${node.datacenter}"}
     for name, count in (("a", 2), ("b", 3), ("c", 2), ("d", 2)):
         world.submit(name, group(count, cpu=WHOLE_NODE, **LONG), **within)
@@ -84,7 +84,7 @@ def test_gang_within_picks_the_fullest_datacenter_that_fits() -> None:
 
 @pytest.mark.parametrize("attribute", ["${attr.rack}", "${meta.missing}"])
 def test_gang_within_reports_why_no_value_fits(attribute: str) -> None:
-    world = World(3)
+    world = BatchWorld(3)
     world.submit("gang", group(2, cpu=WHOLE_NODE), Gang=True, GangWithin=attribute)
     world.wait(2)
     (blocked,) = world.store.snapshot().blocked_evals_by_job("default", "gang")
@@ -96,7 +96,7 @@ def test_failure_restarts_then_reschedules_then_fails_the_whole_gang() -> None:
         "RestartPolicy": {"Attempts": 1, "Delay": 20 * SECOND, "Interval": HOUR, "Mode": "fail"},
         "ReschedulePolicy": {"Attempts": 1, "Delay": 40 * SECOND, "Interval": HOUR, "DelayFunction": "constant"},
     }
-    world = World(3)
+    world = BatchWorld(3)
     world.submit("gang", group(2, more=policies, kill_after="5s", **LONG), Gang=True)
     world.submit("next", After=["gang"])
     world.wait(3)
@@ -119,7 +119,7 @@ def test_failure_restarts_then_reschedules_then_fails_the_whole_gang() -> None:
 
 def test_member_that_had_finished_runs_again_with_the_gang() -> None:
     restart = {"RestartPolicy": {"Attempts": 1, "Delay": SECOND, "Interval": HOUR, "Mode": "fail"}}
-    world = World(1)
+    world = BatchWorld(1)
     world.submit("gang", group(1, "quick", run_for="5s"), group(1, "slow", more=restart, **LONG), Gang=True)
     world.wait(10)
     (slow,) = world.live("gang")
@@ -130,7 +130,7 @@ def test_member_that_had_finished_runs_again_with_the_gang() -> None:
 
 @pytest.mark.parametrize("event", ["drain", "node loss", "alloc stop"])
 def test_gang_migrates_together_without_using_an_attempt(event: str) -> None:
-    world = World(3)
+    world = BatchWorld(3)
     world.submit("gang", group(2, cpu=WHOLE_NODE, kill_after="3s", **LONG), Gang=True)
     world.submit("next", After=["gang"])
     world.wait(3)
@@ -148,7 +148,7 @@ def test_gang_migrates_together_without_using_an_attempt(event: str) -> None:
 
 
 def test_preemption_evicts_one_whole_gang_and_the_gang_is_placed_again() -> None:
-    world = World(4)
+    world = BatchWorld(4)
     world.allow_preemption()
     for name in "ab":
         world.submit(name, group(2, cpu=WHOLE_NODE, **LONG), Gang=True, more={"Priority": 20})
@@ -163,7 +163,7 @@ def test_preemption_evicts_one_whole_gang_and_the_gang_is_placed_again() -> None
 
 
 def test_gang_that_cannot_fit_preempts_nothing() -> None:
-    world = World(2)
+    world = BatchWorld(2)
     world.allow_preemption()
     world.submit("low", group(2, cpu=WHOLE_NODE, **LONG), more={"Priority": 20})
     world.wait(3)
@@ -173,7 +173,7 @@ def test_gang_that_cannot_fit_preempts_nothing() -> None:
 
 
 def test_every_preemptor_on_a_node_waits_for_the_victim() -> None:
-    world = World(1)
+    world = BatchWorld(1)
     world.allow_preemption()
     world.submit("low", group(1, cpu=4000, **LONG), more={"Priority": 20})
     world.wait(3)
@@ -183,7 +183,7 @@ def test_every_preemptor_on_a_node_waits_for_the_victim() -> None:
 
 
 def test_update_is_in_place_unless_a_task_or_the_size_changes() -> None:
-    world = World(2)
+    world = BatchWorld(2)
     world.submit("gang", group(2, **LONG), Gang=True)
     world.wait(3)
     first = [one.id for one in world.live("gang")]
@@ -196,7 +196,7 @@ def test_update_is_in_place_unless_a_task_or_the_size_changes() -> None:
 
 
 def test_time_limit_stops_the_gang_permanently() -> None:
-    world = World(1)
+    world = BatchWorld(1)
     world.submit("gang", group(2, **LONG), Gang=True)
     world.wait(3)
     report = replace(
@@ -212,7 +212,7 @@ def test_time_limit_stops_the_gang_permanently() -> None:
 
 @pytest.mark.parametrize(("count", "fits"), [(2, True), (3, False)])
 def test_dry_run_reports_whether_the_next_version_fits(count: int, fits: bool) -> None:
-    world = World(2)
+    world = BatchWorld(2)
     world.submit("gang", group(2, cpu=WHOLE_NODE, **LONG), Gang=True)
     world.wait(3)
     (old,) = world.job("gang").task_groups
@@ -224,7 +224,7 @@ def test_dry_run_reports_whether_the_next_version_fits(count: int, fits: bool) -
 
 
 def test_explanation_names_the_gang_when_each_member_alone_would_fit() -> None:
-    world = World(3)
+    world = BatchWorld(3)
     world.submit("gang", group(2, cpu=WHOLE_NODE), Gang=True, GangWithin="${attr.rack}")
     (evaluation,) = world.store.snapshot().evals_by_job("default", "gang")
     (report,) = report_placement(eval_bundle(world.store.snapshot(), evaluation), _view(world), now=world.now).groups

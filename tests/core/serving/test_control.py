@@ -21,7 +21,7 @@ from orch.model.serving.endpoints import DEFAULT_PORT, RELAY_PORT, relay_key
 from orch.model.serving.routes import Target, Update
 from orch.model.spec.intake.endpoints import port_of
 from orch.model.values import SECOND
-from tests.core.serving.simulation.world import SERVERS, START_TIMEOUT, Spec, World
+from tests.core.serving.simulation.world import SERVERS, START_TIMEOUT, ServingSimulation, Spec
 from tests.support.cases import cases
 from tests.support.virtual_cluster import job as plain_job
 
@@ -31,7 +31,7 @@ DIGEST = "a" * 64
 def serving(gpus=1, **fields):
     """A world in which `chat` has a stable release, which sleeps if its `idle_timeout` is short."""
     spec = Spec("chat", **fields)
-    world = World([gpus], [spec])
+    world = ServingSimulation([gpus], [spec])
     world.serve(spec)
     world.run(15 + spec.load_seconds)
     return world, spec
@@ -82,7 +82,7 @@ def test_routes_follow_tokens_stops_and_purges():
 
 
 def test_a_route_has_the_endpoints_settings_and_the_address_and_key_of_each_relay():
-    world = World([1], [spec := Spec("chat")])
+    world = ServingSimulation([1], [spec := Spec("chat")])
     document, origins = spec.job(), ["https://app.example"]
     settings = {"MaxQueue": 7, "MaxRequestSize": "2KiB", "AllowedOrigins": origins, "Sticky": True, "Localhost": True}
     document["Orch"]["Endpoint"].update(settings)
@@ -96,7 +96,7 @@ def test_a_route_has_the_endpoints_settings_and_the_address_and_key_of_each_rela
 
 
 def test_an_ingress_learns_that_no_endpoint_is_left():
-    world, routes = World([1], []), Routes()
+    world, routes = ServingSimulation([1], []), Routes()
     assert routes.changes(world.state) == Update(is_whole=True)
     world.ask("job.register", Job=plain_job("web"), JobID="web", Namespace="default")
     assert routes.changes(world.state) is None
@@ -257,7 +257,7 @@ def test_what_runs_after_45_seconds_of_a_bad_release(gpus, least, loading, has_r
 
 
 def test_a_first_release_is_never_interrupted():
-    world = World([1], [spec := Spec("chat", is_bad=True)])
+    world = ServingSimulation([1], [spec := Spec("chat", is_bad=True)])
     world.serve(spec)
     world.run(2)
     world.call("chat")
@@ -307,7 +307,7 @@ def test_the_newest_drain_timeout_applies_only_while_nothing_serves(gpus, new_ti
 )
 def test_which_endpoint_yields(priority, loading, has_yielded):
     holder, sleeper = Spec("holder", load_seconds=loading), Spec("chat", idle_timeout=2)
-    world = World([1], [holder, sleeper])
+    world = ServingSimulation([1], [holder, sleeper])
     world.serve(sleeper)
     world.run(15)
     world.ask("job.register", Job={**holder.job(), "Priority": priority}, JobID="holder", Namespace="default")
@@ -320,7 +320,7 @@ def test_which_endpoint_yields(priority, loading, has_yielded):
 @pytest.mark.parametrize(("quiet_seconds", "has_yielded"), [(10, False), (60, True)])
 def test_an_endpoint_that_serves_takes_room_only_from_a_quiet_endpoint(quiet_seconds, has_yielded):
     specs = [Spec("holder"), Spec("chat", most=2, concurrency=1)]
-    world = World([2], specs)
+    world = ServingSimulation([2], specs)
     for spec in specs:
         world.serve(spec)
     world.run(20)
@@ -335,7 +335,7 @@ def test_an_endpoint_that_serves_takes_room_only_from_a_quiet_endpoint(quiet_sec
 def sleeper_beside_holder():
     """A world in which `chat` sleeps, and `holder` has the only GPU and has had its turn."""
     holder, sleeper = Spec("holder"), Spec("chat", idle_timeout=2)
-    world = World([1], [holder, sleeper])
+    world = ServingSimulation([1], [holder, sleeper])
     for spec in (sleeper, holder):
         world.serve(spec)
         world.run(17)
@@ -403,7 +403,7 @@ def test_why_a_request_waits(fields, event, words):
 
 def test_the_substitute_of_a_sick_replica_gets_the_gpu_of_an_idle_endpoint():
     specs = [Spec("chat", least=1, most=2), Spec("holder")]
-    world = World([2], specs)
+    world = ServingSimulation([2], specs)
     for spec in specs:
         world.serve(spec)
     world.run(20)
@@ -490,7 +490,7 @@ def test_a_healthy_canary_that_gets_no_request_is_not_sick():
 
 
 def test_a_held_endpoint_keeps_its_first_replica_and_says_why_requests_wait():
-    world = World([1], [spec := Spec("chat", idle_timeout=2)])
+    world = ServingSimulation([1], [spec := Spec("chat", idle_timeout=2)])
     world.ask("job.register", Job=plain_job("train", seconds=600), JobID="train", Namespace="default")
     document = spec.job()
     document["Orch"]["After"] = ["train"]
@@ -508,7 +508,9 @@ def run_without_schedulers(world, seconds):
 
 @cases("is_first", a_first_release=True, a_release_of_a_sleeping_endpoint=False)
 def test_a_release_keeps_its_replica_until_a_late_scheduler_has_tried_the_release(is_first):
-    world, spec = (World([1], [spec := Spec("chat", idle_timeout=2)]), spec) if is_first else serving(idle_timeout=2)
+    world, spec = (
+        (ServingSimulation([1], [spec := Spec("chat", idle_timeout=2)]), spec) if is_first else serving(idle_timeout=2)
+    )
     spec.release = 1
     world.ask("job.register", Job=spec.job(), JobID="chat", Namespace="default")
     submitted = world.job("chat").version

@@ -11,7 +11,7 @@ from orch.core.watchers import nodes
 from orch.model.serving.endpoint_load import Load, LoadReport
 from orch.model.tenants.quota import QuotaDevice, QuotaLimit, QuotaResources, QuotaSpec
 from orch.model.values import SECOND
-from tests.core.serving.simulation.world import SERVERS, Spec, World
+from tests.core.serving.simulation.world import SERVERS, ServingSimulation, Spec
 from tests.support.cases import cases
 from tests.support.virtual_cluster import job as plain_job
 
@@ -21,7 +21,7 @@ WAITING = Load(waiting=1)
 def world_of(gpus, *holders, chat_gpus=1, gpu_quota=0):
     """`chat` sleeps, and the holders have started in this order and have had their turns."""
     chat = Spec("chat", idle_timeout=2)
-    world = World(gpus, [chat, *holders])
+    world = ServingSimulation(gpus, [chat, *holders])
     if gpu_quota:
         limit = QuotaLimit(region_limit=QuotaResources(devices=(QuotaDevice("nvidia/gpu", gpu_quota),)))
         world.execute(UpsertQuota(quota=QuotaSpec(name="team", limits=(limit,))))

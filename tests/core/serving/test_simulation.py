@@ -4,7 +4,7 @@ import pytest
 
 from tests.core.serving.simulation.mutants import MUTANTS
 from tests.core.serving.simulation.promises import violation_of
-from tests.core.serving.simulation.world import START_TIMEOUT, Spec, World
+from tests.core.serving.simulation.world import START_TIMEOUT, ServingSimulation, Spec
 
 
 @pytest.mark.parametrize("seed", [*range(5), 608838595, 472547115, 472547162, 472547574])
@@ -30,7 +30,7 @@ def test_each_planted_fault_is_found(mutant):
     ids=["idle", "at its minimum", "busy", "one of two replicas is idle"],
 )
 def test_which_replica_yields(holder, gpus, streams, is_served):
-    world = World([gpus], [holder, sleeper := Spec("sleeper", idle_timeout=2)])
+    world = ServingSimulation([gpus], [holder, sleeper := Spec("sleeper", idle_timeout=2)])
     world.serve(sleeper)
     world.run(15)
     world.serve(holder)
@@ -47,7 +47,7 @@ def test_which_replica_yields(holder, gpus, streams, is_served):
 def endpoint_after_first_release(gpus, **fields):
     """A world whose endpoint has a stable release. That release sleeps, unless `least` is given."""
     spec = Spec("chat", idle_timeout=2, **fields)
-    world = World([gpus], [spec])
+    world = ServingSimulation([gpus], [spec])
     world.serve(spec)
     world.run(15 + spec.load_seconds)
     return world, spec

@@ -24,7 +24,7 @@ from orch.node.gpu.needs import described
 from orch.sdk.client.sync_client import Client
 from tests.support.cluster import local_cluster
 from tests.support.gpu_node import Gpus
-from tests.support.gpu_world import H100, World
+from tests.support.gpu_world import H100, GpuWorld
 from tests.support.nvml import FakeNvml
 from tests.support.sysfs_files import write
 
@@ -191,7 +191,7 @@ async def test_an_isolated_task_gets_what_the_operator_and_cdi_add(tmp_path, mon
 
 
 def test_a_gang_gets_the_interface_of_its_address_unless_somebody_chooses(tmp_path):
-    world = World([H100])
+    world = GpuWorld([H100])
     world.gang("gang", 1, 1)
     [alloc] = world.live("gang")
 

@@ -15,7 +15,7 @@ from orch.server.api.routes.evals import list_evals
 from orch.server.api.summaries import alloc_lists, job_index, job_lists, paging
 from orch.server.api.summaries.activity import activity
 from orch.server.api.summaries.jobs import job_condition
-from tests.support.batch_world import World, group
+from tests.support.batch_world import BatchWorld, group
 
 
 def page(world, **values):
@@ -61,7 +61,7 @@ def check(world):
 def test_the_index_follows_submissions_failures_stops_and_purges(seed, monkeypatch):
     for module in (paging, job_lists, alloc_lists):
         monkeypatch.setattr(module, "PAGE_SIZE", 2)
-    chance, world = random.Random(seed), World(2)
+    chance, world = random.Random(seed), BatchWorld(2)
     for step in range(40):
         job_id = f"job-{chance.randrange(7)}"
         action = chance.choice(("submit", "submit", "fail", "stop", "purge", "wait"))
@@ -77,7 +77,7 @@ def test_the_index_follows_submissions_failures_stops_and_purges(seed, monkeypat
 
 
 def test_finished_jobs_are_classified_once_and_sort_below_live_work(monkeypatch):
-    world = World(1)
+    world = BatchWorld(1)
     for job_id in ("failed", "complete"):
         world.submit(job_id)
         world.wait(1)
@@ -95,7 +95,7 @@ def test_finished_jobs_are_classified_once_and_sort_below_live_work(monkeypatch)
 def test_a_page_of_allocations_or_evaluations_reads_only_the_newest_finished_jobs(monkeypatch):
     for module in (paging, alloc_lists):
         monkeypatch.setattr(module, "PAGE_SIZE", 2)
-    world = World(1)
+    world = BatchWorld(1)
     for number in range(6):
         world.submit(f"job-{number}")
         world.wait(15)

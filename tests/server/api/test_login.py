@@ -104,7 +104,7 @@ def test_a_cluster_accepts_identities_verified_by_a_clusters_jwks(owner: Client)
 # --- in a browser ----------------------------------------------------------------------------------------------------
 
 
-class World(NamedTuple):
+class OidcLogin(NamedTuple):
     """A cluster with OIDC login through Vault: `token` is ann's Vault token, `secret` the OIDC client secret."""
 
     owner: Client
@@ -113,13 +113,13 @@ class World(NamedTuple):
 
 
 @pytest.fixture(scope="module")
-def world(owner: Client, tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
+def world(owner: Client, tmp_path_factory: pytest.TempPathFactory) -> Iterator[OidcLogin]:
     vault = RealVault(tmp_path_factory.mktemp("vault"))
     vault.start()
     try:
         token, client = _provider(vault)
         _open_to(owner, f"{vault.address}/v1/identity/oidc/provider/default", client)
-        yield World(owner, token, client["client_secret"])
+        yield OidcLogin(owner, token, client["client_secret"])
     finally:
         vault.kill()
 
@@ -148,7 +148,7 @@ def _open_to(owner: Client, issuer: str, client: dict[str, Any]) -> None:
     _bind(owner, "sso", "eng in list.groups", "policy", "eng")
 
 
-def test_login_opens_the_browser_and_gives_a_token(world: World) -> None:
+def test_login_opens_the_browser_and_gives_a_token(world: OidcLogin) -> None:
     """The complete login flow, as a user runs it."""
     player, back = f"{sys.executable} {browser.__file__} %s", f"-oidc-callback-addr=localhost:{free_port()}"
     token = json.loads(_command(world.owner, "", "-json", back, BROWSER=player, VAULT_TOKEN=world.token))
@@ -156,13 +156,13 @@ def test_login_opens_the_browser_and_gives_a_token(world: World) -> None:
     assert Client(world.owner.address, token["SecretID"]).get("/v1/jobs").data == []
 
 
-def _begin(world: World, **changed: str) -> tuple[str, dict[str, str]]:
+def _begin(world: OidcLogin, **changed: str) -> tuple[str, dict[str, str]]:
     """Start a login; return the auth URL and the request fields needed to complete the login."""
     request = {"AuthMethodName": "sso", "RedirectURI": BACK, "ClientNonce": "mine", **changed}
     return Client(world.owner.address).post("/v1/acl/oidc/auth-url", request).data["AuthURL"], request
 
 
-def _end(world: World, place: str, begun: dict[str, str], **changed: str) -> str:
+def _end(world: OidcLogin, place: str, begun: dict[str, str], **changed: str) -> str:
     """Log in at Vault and complete the login; return the token's name or the error message."""
     back = {name: value[0] for name, value in parse_qs(urlsplit(browser.log_in(place, world.token)).query).items()}
     request = {**begun, "State": back["state"], "Code": back["code"], **changed}
@@ -172,7 +172,7 @@ def _end(world: World, place: str, begun: dict[str, str], **changed: str) -> str
         return str(error)
 
 
-def test_an_oidc_login_completes_once_and_only_for_the_client_that_started_it(world: World) -> None:
+def test_an_oidc_login_completes_once_and_only_for_the_client_that_started_it(world: OidcLogin) -> None:
     place, begun = _begin(world)
     assert "code_challenge=" in place and "mine" not in place
     state = parse_qs(urlsplit(place).query)["state"][0]
@@ -188,13 +188,13 @@ def test_an_oidc_login_completes_once_and_only_for_the_client_that_started_it(wo
     assert "responded with status 400: invalid_grant" in _end(world, place, begun, Code="guessed")
 
 
-def test_only_allowed_redirect_uris_are_accepted(world: World) -> None:
+def test_only_allowed_redirect_uris_are_accepted(world: OidcLogin) -> None:
     for place in ("http://evil/oidc/callback", "http://localhost:1/other", "http://localhost@evil/oidc/callback", "["):
         with pytest.raises(OrchError, match="the redirect URI"):
             _begin(world, RedirectURI=place)
 
 
-def test_the_oidc_client_secret_is_redacted_and_survives_a_write_back(world: World) -> None:
+def test_the_oidc_client_secret_is_redacted_and_survives_a_write_back(world: OidcLogin) -> None:
     shown = world.owner.get("/v1/acl/auth-method/sso").data
     assert shown["Config"]["OIDCClientSecret"] == "redacted"
     place = f"{world.owner.address}/v1/event/stream?topic=ACLAuthMethod"

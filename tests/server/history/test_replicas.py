@@ -11,7 +11,7 @@ from tests.server.lone_server import failing
 from tests.support.virtual_cluster import job
 
 
-class World(LoneReplica):
+class RecordedEndpoint(LoneReplica):
     """Also the store of pieces, which holds the last record."""
 
     def __init__(self):
@@ -42,7 +42,7 @@ class World(LoneReplica):
 
 
 async def test_the_record_changes_only_when_a_replica_or_the_endpoint_ends():
-    world = World()
+    world = RecordedEndpoint()
     assert not await world.save()
     world.serve(1)
     assert [await world.save(), await world.save()] == [True, False]
@@ -54,7 +54,7 @@ async def test_the_record_changes_only_when_a_replica_or_the_endpoint_ends():
 
 async def test_the_last_replicas_outlast_their_allocations(monkeypatch):
     monkeypatch.setattr(replicas, "KEPT_REPLICAS", 2)
-    world, ended = World(), []
+    world, ended = RecordedEndpoint(), []
     for release in (1, 2, 3):
         ended += [alloc.id for alloc in world.live("chat")]
         world.serve(release)
@@ -66,13 +66,13 @@ async def test_the_last_replicas_outlast_their_allocations(monkeypatch):
 
 
 async def test_a_replica_that_never_started_is_not_recorded():
-    world = World()
+    world = RecordedEndpoint()
     world.report(world.live("chat")[0], FAILED, started_at=0)
     assert not await world.save()
 
 
 async def test_the_end_of_an_endpoint_without_a_live_replica_is_recorded():
-    world = World()
+    world = RecordedEndpoint()
     world.ask("job.scale", JobID="chat", Namespace="default", Group="g", Count=0)
     world.settle()
     assert await world.save()
@@ -82,14 +82,14 @@ async def test_the_end_of_an_endpoint_without_a_live_replica_is_recorded():
 
 
 async def test_a_lost_record_is_replaced():
-    world = World()
+    world = RecordedEndpoint()
     world.serve(1)
     world.record = failing(DataLost("no copy"))
     assert await world.save() and len(world.stored.allocs) == 1
 
 
 async def test_a_recorded_replica_keeps_its_job_version_after_the_state_has_dropped_both():
-    world = World()
+    world = RecordedEndpoint()
     for release in range(1, 9):
         world.serve(release)
         await world.save()

@@ -20,7 +20,7 @@ from tests.support.cluster import until
 from tests.support.virtual_cluster import job
 
 
-class World(LoneReplica):
+class WatchedTraining(LoneReplica):
     """Also the node's agent, which notes its calls. `on_stacks` runs while the agent reads stacks."""
 
     def __init__(self):
@@ -57,7 +57,7 @@ class World(LoneReplica):
 @pytest.fixture
 def world(monkeypatch):
     monkeypatch.setattr(stall_watch, "RETRY_SECONDS", 0)
-    return World()
+    return WatchedTraining()
 
 
 @cases(

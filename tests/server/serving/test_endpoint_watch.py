@@ -27,7 +27,7 @@ CHAT = "/default/chat"
 WAITING = {CHAT: Load(waiting=1)}
 
 
-class World(LoneReplica):
+class WatchedEndpoints(LoneReplica):
     """Server 1 of two. `error` is what the next writes raise."""
 
     def __init__(self):
@@ -68,7 +68,7 @@ class World(LoneReplica):
 
 @pytest.fixture
 def world(monkeypatch, caplog):
-    made = World()
+    made = WatchedEndpoints()
     monkeypatch.setattr(endpoint_watch, "time", SimpleNamespace(monotonic_ns=lambda: made.now))
     monkeypatch.setattr(EndpointWatch, "servers", [1, 2])
     yield made

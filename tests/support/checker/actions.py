@@ -10,7 +10,7 @@ from orch.model.values import SECOND
 from orch.sim.checkers import Violation
 from orch.sim.guarantees import stable_version
 from tests.support.checker.scopes import JOB, MAX_COUNT, MAX_NODES, RELEASES, Scope
-from tests.support.checker.world import World, health_of, release_in
+from tests.support.checker.world import CheckedCluster, health_of, release_in
 
 Actions = Iterator[tuple[str, Callable[[], None]]]
 URGENT = "urgent"
@@ -21,12 +21,12 @@ class Impossible(Exception):
     """An action cannot happen in this state."""
 
 
-def started(scope: Scope) -> World:
+def started(scope: Scope) -> CheckedCluster:
     """The world in which the scope's search begins."""
-    return play(World(scope), *scope.start)
+    return play(CheckedCluster(scope), *scope.start)
 
 
-def play(world: World, *names: str) -> World:
+def play(world: CheckedCluster, *names: str) -> CheckedCluster:
     """Perform the actions in order. After `busy`, the schedulers see the next two actions together."""
     for name in names:
         possible = dict(actions(world))
@@ -41,7 +41,7 @@ def play(world: World, *names: str) -> World:
     return world
 
 
-def actions(world: World) -> Actions:
+def actions(world: CheckedCluster) -> Actions:
     yield "tick", world.tick
     yield "wait", partial(_wait, world)
     yield from _job_actions(world)
@@ -55,12 +55,12 @@ def actions(world: World) -> Actions:
         yield "lag", partial(setattr, world, "is_lagging", True)
 
 
-def _wait(world: World) -> None:
+def _wait(world: CheckedCluster) -> None:
     for _ in range(4):
         world.tick()
 
 
-def _job_actions(world: World) -> Actions:
+def _job_actions(world: CheckedCluster) -> Actions:
     job = world.job
     count = job.task_groups[0].count
     has_second = world.scope.groups > 1
@@ -93,7 +93,7 @@ def _job_actions(world: World) -> Actions:
         yield from _deployment_actions(world)
 
 
-def _deployment_actions(world: World) -> Actions:
+def _deployment_actions(world: CheckedCluster) -> Actions:
     deployment = world.deployment
     tell = partial(world.ask, DeploymentID=deployment.id)
     is_paused = deployment.status == "paused"
@@ -105,7 +105,7 @@ def _deployment_actions(world: World) -> Actions:
         yield "promote", partial(tell, "deployment.promote", All=True)
 
 
-def _alloc_actions(world: World) -> Actions:
+def _alloc_actions(world: CheckedCluster) -> Actions:
     """An allocation is named by its slot. Each later allocation of that name has one more prime."""
     labels: set[str] = set()
     running = {alloc.id for alloc in world.running()}
@@ -122,7 +122,7 @@ def _alloc_actions(world: World) -> Actions:
             yield f"finish {label}", partial(world.end, alloc, COMPLETE)
 
 
-def _stop(world: World, alloc: Allocation) -> None:
+def _stop(world: CheckedCluster, alloc: Allocation) -> None:
     """A stable copy can always return to the place that it frees, so no update may take that place."""
     must_return = _is_undisturbed_stable_copy(world, alloc)
     before = _copies(world)
@@ -132,7 +132,7 @@ def _stop(world: World, alloc: Allocation) -> None:
         raise Violation("guarantee 3", "an update has taken the capacity that a repair needs")
 
 
-def _is_undisturbed_stable_copy(world: World, alloc: Allocation) -> bool:
+def _is_undisturbed_stable_copy(world: CheckedCluster, alloc: Allocation) -> bool:
     job = world.job
     stable = stable_version(job, world.state, alloc.task_group)
     if job.type != "service" or stable is None or stable.version != alloc.job_version:
@@ -146,11 +146,11 @@ def _is_undisturbed_stable_copy(world: World, alloc: Allocation) -> bool:
     return all(node.is_ready for node in world.state.nodes()) and _copies(world) <= job.task_groups[0].count
 
 
-def _copies(world: World) -> int:
+def _copies(world: CheckedCluster) -> int:
     return sum(not alloc.is_terminal and not alloc.is_canary for alloc in world.allocs())
 
 
-def _node_actions(world: World) -> Actions:
+def _node_actions(world: CheckedCluster) -> Actions:
     if len(world.node_ids) < MAX_NODES:
         yield "join", world.join
     urgent = world.state.job("default", URGENT)
@@ -182,14 +182,14 @@ def _node_actions(world: World) -> Actions:
             yield f"preempt {number}", partial(_preempt, world, node_id)
 
 
-def _lose(world: World, node_id: str, *, has_crashed: bool) -> None:
+def _lose(world: CheckedCluster, node_id: str, *, has_crashed: bool) -> None:
     world.unreachable.add(node_id)
     if has_crashed:
         world.processes -= {alloc.id for alloc in world.state.allocs_by_node(node_id)}
     world.miss_heartbeats()
 
 
-def _preempt(world: World, node_id: str) -> None:
+def _preempt(world: CheckedCluster, node_id: str) -> None:
     """A job of higher priority takes the whole node, until `release`."""
     task = {
         "Name": "t",

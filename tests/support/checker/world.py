@@ -26,7 +26,7 @@ from tests.support.checker.scopes import JOB, TICK, Scope
 from tests.support.small_world import START
 
 
-class World(LoneLeader):
+class CheckedCluster(LoneLeader):
     """One leader, its nodes and one job. Every write is checked against the safety guarantees."""
 
     def __init__(self, scope: Scope) -> None:
@@ -54,9 +54,9 @@ class World(LoneLeader):
         self.ask("job.register", Job=scope.job("good", scope.count))
         self.settle()
 
-    def copy(self) -> World:
+    def copy(self) -> CheckedCluster:
         """An independent world, with the leader's queues and timers as they are."""
-        twin = World.__new__(World)
+        twin = CheckedCluster.__new__(CheckedCluster)
         memory = {name: value for name, value in vars(self).items() if name not in ("store", "view")}
         vars(twin).update(pickle.loads(pickle.dumps(memory)), store=self.store.copy(), view=ClusterView())
         return twin

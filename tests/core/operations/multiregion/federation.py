@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 from orch.model.errors import NotFound, OrchError
 from orch.sdk.client.sync_client import Client
-from tests.support.regions import World
+from tests.support.regions import FederatedRegions
 from tests.support.wait import TIMEOUT, wait_until
 
 
@@ -22,7 +22,7 @@ class Ran(NamedTuple):
 class Federation:
     """The regions `eu` and `us`, with one node each. `eu` and `us` are clients with a management token."""
 
-    def __init__(self, world: World, loop: asyncio.AbstractEventLoop, token: str) -> None:
+    def __init__(self, world: FederatedRegions, loop: asyncio.AbstractEventLoop, token: str) -> None:
         self.world, self.loop, self.token = world, loop, token
         self.eu, self.us = (Client(world[name].address, token) for name in ("eu", "us"))
 

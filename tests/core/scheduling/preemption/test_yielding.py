@@ -32,7 +32,7 @@ SAVE = 20 * SECOND
 TIMEOUT = 60
 
 
-class World(QuotaWorld):
+class YieldingWorld(QuotaWorld):
     """Nodes with these numbers of GPUs, of the models `m1`, `m2` and so on. Runs take `SAVE` to stop."""
 
     def __init__(self, *gpus: int, quota: int = 100, borrow: bool = False) -> None:
@@ -93,7 +93,7 @@ def endpoint(name: str, task: dict[str, Any]) -> dict[str, Any]:
 
 @pytest.mark.parametrize(("gpus", "quota", "space"), [(1, 9, "default"), (1, 1, "team"), (4, 1, "team")])
 def test_a_run_yields_and_returns(gpus: int, quota: int, space: str) -> None:
-    world = World(gpus, quota=quota)
+    world = YieldingWorld(gpus, quota=quota)
     world.act("scheduler.configure", Config={"PreemptionConfig": {"BatchSchedulerEnabled": True}}, CAS=None)
     world.declare()
     world.train("run", space=space)
@@ -109,7 +109,7 @@ def test_a_run_yields_and_returns(gpus: int, quota: int, space: str) -> None:
 
 
 def test_only_endpoints_preempt_and_only_runs_with_the_field_yield() -> None:
-    world = World(2)
+    world = YieldingWorld(2)
     world.declare(gpus=2)
     world.train("yields")
     world.train("stays", YieldToEndpoints=False)
@@ -122,7 +122,7 @@ def test_only_endpoints_preempt_and_only_runs_with_the_field_yield() -> None:
 
 
 def test_free_capacity_goes_first_and_then_the_smallest_run() -> None:
-    world = World(2, 2, 2)
+    world = YieldingWorld(2, 2, 2)
     world.declare()
     world.train("small", on=1)
     world.train("gang", 2, count=2, Gang=True)
@@ -132,7 +132,7 @@ def test_free_capacity_goes_first_and_then_the_smallest_run() -> None:
 
 
 def test_the_node_with_the_fewest_victims_is_cleared() -> None:
-    world = World(2, 2)
+    world = YieldingWorld(2, 2)
     world.declare(gpus=2)
     world.train("alone", on=1)
     world.train("pair", on=2, count=2)
@@ -143,7 +143,7 @@ def test_the_node_with_the_fewest_victims_is_cleared() -> None:
 @pytest.mark.parametrize("at_once", [False, True])
 @pytest.mark.parametrize(("gpus", "quota"), [(4, 9), (8, 4)])
 def test_two_replicas_share_the_room_of_one_victim(gpus: int, quota: int, at_once: bool) -> None:
-    world = World(gpus, quota=quota)
+    world = YieldingWorld(gpus, quota=quota)
     world.declare()
     world.train("old", 2)
     world.train("new", 2)
@@ -156,7 +156,7 @@ def test_two_replicas_share_the_room_of_one_victim(gpus: int, quota: int, at_onc
 
 @pytest.mark.parametrize("is_purged", [False, True])
 def test_a_replica_starts_when_a_run_on_another_node_has_released_the_quota(is_purged: bool) -> None:
-    world = World(1, 1, quota=1)
+    world = YieldingWorld(1, 1, quota=1)
     world.declare(on=2)
     world.train("run", on=1)
     world.scale(1)
@@ -169,7 +169,7 @@ def test_a_replica_starts_when_a_run_on_another_node_has_released_the_quota(is_p
 
 
 def test_a_run_keeps_the_quota_until_the_replica_has_a_node() -> None:
-    world = World(1, 1, quota=1)
+    world = YieldingWorld(1, 1, quota=1)
     world.declare(on=2)
     world.train("run", on=1)
     world.train("other", space="default", YieldToEndpoints=False)
@@ -181,7 +181,7 @@ def test_a_run_keeps_the_quota_until_the_replica_has_a_node() -> None:
 
 
 def test_concurrent_plans_cannot_both_use_the_quota_of_one_victim() -> None:
-    world, admission = World(1, 1, 1, quota=1), QuotaAdmission()
+    world, admission = YieldingWorld(1, 1, 1, quota=1), QuotaAdmission()
     world.declare("first", on=2)
     world.declare("second", on=3)
     world.train("run", on=1)
@@ -194,7 +194,7 @@ def test_concurrent_plans_cannot_both_use_the_quota_of_one_victim() -> None:
 
 
 def test_a_team_that_borrows_exchanges_one_run_for_one_replica() -> None:
-    world = World(5, quota=1, borrow=True)
+    world = YieldingWorld(5, quota=1, borrow=True)
     world.declare()
     world.train("own", count=3)
     world.train("other", space="default")
@@ -207,7 +207,7 @@ def test_a_team_that_borrows_exchanges_one_run_for_one_replica() -> None:
 
 @pytest.mark.parametrize("own_runs", [[], ["run"]])
 def test_an_endpoint_reclaims_what_another_team_has_borrowed(own_runs: list[str]) -> None:
-    world = World(1, 2, quota=1)
+    world = YieldingWorld(1, 2, quota=1)
     world.limit("guest", borrow=True, device={"name": "gpu", "count": 1})
     world.declare(on=2)
     world.train("borrower", on=2, count=2, space="guest", YieldToEndpoints=False)
@@ -220,7 +220,7 @@ def test_an_endpoint_reclaims_what_another_team_has_borrowed(own_runs: list[str]
 
 @pytest.mark.parametrize(("gpus", "quota"), [(1, 9), (2, 1)])
 def test_a_run_yields_after_its_min_run_duration(gpus: int, quota: int) -> None:
-    world = World(gpus, quota=quota)
+    world = YieldingWorld(gpus, quota=quota)
     namespace = {"Name": "team", "Quota": "team", "Policy": {"MaxMinRunDuration": HOUR}}
     world.act("namespace.upsert", Namespace=namespace, SetsPolicy=True)
     world.declare()
@@ -233,7 +233,7 @@ def test_a_run_yields_after_its_min_run_duration(gpus: int, quota: int) -> None:
 
 
 def test_a_reservation_does_not_delay_a_replica() -> None:
-    world = World(2)
+    world = YieldingWorld(2)
     world.declare()
     world.train("run")
     world.train("large", 2, YieldToEndpoints=False)
@@ -244,7 +244,7 @@ def test_a_reservation_does_not_delay_a_replica() -> None:
 
 @pytest.mark.parametrize("yields", [False, True])
 def test_the_hold_of_a_gang_that_yields_does_not_delay_a_replica(yields: bool) -> None:
-    world = World(1, 1, quota=2)
+    world = YieldingWorld(1, 1, quota=2)
     world.declare()
     world.train("gang", count=2, Gang=True, YieldToEndpoints=yields)
     world.silent.add(world.live("gang")[0].node_id)

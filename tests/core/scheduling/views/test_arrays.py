@@ -11,14 +11,14 @@ from orch.core.state.workloads import bundles
 from orch.core.watchers import clients
 from orch.model.allocs.alloc import COMPLETE
 from orch.model.values import SECOND
-from tests.support.batch_world import World, group
+from tests.support.batch_world import BatchWorld, group
 
 AGAIN = {"ReschedulePolicy": {"Unlimited": True, "Attempts": 0, "Delay": 5 * SECOND, "DelayFunction": "constant"}}
 
 
 def history(seed):
     """The allocations of a sweep with failures, manual stops and new versions."""
-    draw, world = Random(seed), World(3)
+    draw, world = Random(seed), BatchWorld(3)
     world.submit("sweep", group(12, more=AGAIN), MaxParallel=3)
     for _ in range(8):
         world.wait(draw.choice((3, 11)))
@@ -42,7 +42,7 @@ def test_stubs_change_no_decision_and_no_stored_allocation(seed, monkeypatch):
 
 
 def test_only_completed_allocations_are_stubs():
-    world = World(1)
+    world = BatchWorld(1)
     world.submit("sweep", group(4), MaxParallel=2)
     world.wait(15)
     state = world.store.snapshot()
@@ -51,7 +51,7 @@ def test_only_completed_allocations_are_stubs():
 
 
 def test_a_repeated_final_report_keeps_the_modify_time():
-    world = World(1)
+    world = BatchWorld(1)
     world.submit("once")
     world.wait(60)
     (done,) = world.allocs("once")
@@ -61,7 +61,7 @@ def test_a_repeated_final_report_keeps_the_modify_time():
 
 
 def test_the_queue_requests_only_the_allocations_that_still_wait():
-    world = World(1)
+    world = BatchWorld(1)
     world.submit("sweep", group(1, "a"), group(9, "b"), MaxParallel=2)
     world.wait(15)
     (entry,) = list_queue(world.store.snapshot(), now=world.now)
@@ -69,7 +69,7 @@ def test_the_queue_requests_only_the_allocations_that_still_wait():
 
 
 def test_the_queue_can_be_listed_while_jobs_come_and_go():
-    world = World(1)
+    world = BatchWorld(1)
     for name in "abc":
         world.submit(name, group(1, cpu=100_000))
     world.wait(1)

@@ -6,7 +6,7 @@ from orch.core.serving.control import Control
 from orch.core.serving.dispatch import Dispatcher
 from orch.sim.planted import Mutant, always
 from tests.core.serving.simulation.parts import Program
-from tests.core.serving.simulation.world import World
+from tests.core.serving.simulation.world import ServingSimulation
 
 
 def _open_port_passes(respond):
@@ -16,7 +16,7 @@ def _open_port_passes(respond):
 MUTANTS = (
     Mutant("an open port passes the check", Program, "response_to_check", _open_port_passes),
     Mutant("a sick replica counts as capacity", _Demand, "lasting_sick", always(0)),
-    Mutant("a request outlasts its caller", World, "leave", always(None)),
+    Mutant("a request outlasts its caller", ServingSimulation, "leave", always(None)),
     Mutant("the old release's drain timeout applies", control, "slow_drains", always([])),
     Mutant("a request does not wake the stable release", trials, "must_wake_stable", always(False)),
     Mutant("a bad release keeps the last GPU", trials, "blocking_replicas", always([])),

@@ -9,7 +9,7 @@ from orch.core.serving import reasons
 from orch.model.allocs.alloc import FAILED
 from orch.sim.checkers import Violation
 from orch.sim.job_states import JobStates
-from tests.core.serving.simulation.world import START_TIMEOUT, Spec, World
+from tests.core.serving.simulation.world import START_TIMEOUT, ServingSimulation, Spec
 
 SECONDS = 600
 REACTION = 20
@@ -17,7 +17,7 @@ REACTION = 20
 FAULTS = ("frozen", "failing", "crash", "release", "bad release", "revert", "pause")
 
 
-class CheckedWorld(World):
+class CheckedSimulation(ServingSimulation):
     def __init__(self, *arguments, **options):
         self._since, self._holding = {}, set()
         self._cold_counts, self._called_at = {}, {}
@@ -185,7 +185,7 @@ def simulate(seed, trace=None):
     """Raises: Violation."""
     rng = Random(seed)
     specs = [draw_spec(rng, name) for name in "abc"[: rng.randint(1, 3)]]
-    world = CheckedWorld(rng.choice([[1], [1], [2], [1, 1], [2, 2]]), specs, seed=seed, trace=trace)
+    world = CheckedSimulation(rng.choice([[1], [1], [2], [1, 1], [2, 2]]), specs, seed=seed, trace=trace)
     faults = rng.sample(FAULTS, rng.randint(0, 4))
     for spec in specs:
         world.serve(spec)

@@ -73,7 +73,7 @@ class Ingress:
         self.server, self.routes, self.seats, self.dispatchers, self.reports = server, Routes(), Seats(SEATS), {}, 0
 
 
-class World(LoneLeader):
+class ServingSimulation(LoneLeader):
     """`second` is the time. `promises.py` overrides the methods whose names begin with `on_`."""
 
     def __init__(self, gpus, specs, *, seed=0, trace=None):

@@ -20,7 +20,7 @@ from tests.core.state.run_data.name_log import Log, job_of
 from tests.support.state_commands import make_alloc, make_eval
 
 
-class World(Log):
+class NamedDataLog(Log):
     """Has the versions 1 to 3 of `model`, of which 1 is tagged `best`, and the namespace `team`."""
 
     def __init__(self):

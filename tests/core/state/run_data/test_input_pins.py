@@ -13,7 +13,7 @@ from orch.model.run_data.spans import pack_spans
 from orch.model.run_data.stored import FINAL_NUMBER, INPUT_NAME, DataRecord, Part
 from orch.model.scheduling.deployment import DeploymentStatusUpdate
 from tests.core.state.run_data.name_log import Log, job_of
-from tests.core.state.run_data.name_world import World
+from tests.core.state.run_data.name_world import NamedDataLog
 from tests.support import run_blocks
 from tests.support.cases import cases
 from tests.support.given_state import after, deployment, group, store_of, version
@@ -47,7 +47,7 @@ STORED = [TRAIN, ("store_files", "train"), ("run", "train", "model")]
     dependencies_in_a_cycle=([register("a"), register("b", "a"), register("a", "b")], "a", "model@3"),
 )
 def test_pin_after_a(steps, dependencies, pin):
-    assert World().play(*steps, register("j", *dependencies.split(), inputs=["model"])).inputs("j") == [pin]
+    assert NamedDataLog().play(*steps, register("j", *dependencies.split(), inputs=["model"])).inputs("j") == [pin]
 
 
 def test_a_job_that_was_purged_at_level_5_is_found_by_its_newest_version():
@@ -73,12 +73,12 @@ def test_a_pin_changes_only_the_tasks_and_the_inputs_that_name_its_source():
 
 
 def test_a_template_that_waits_for_its_producer_uses_no_version():
-    world = World().play(TRAIN, register("j", "train", inputs=["model"], ParameterizedJob={}))
+    world = NamedDataLog().play(TRAIN, register("j", "train", inputs=["model"], ParameterizedJob={}))
     assert world.play(("delete", "model", 1, 2, 3)).numbers("model") == ()
 
 
 def test_a_pruned_job_version_that_still_runs_keeps_its_input():
-    world = World().play(register("j", inputs=["model@1"], Type="service"), ("start", "j"))
+    world = NamedDataLog().play(register("j", inputs=["model@1"], Type="service"), ("start", "j"))
     world.play(*(register("j", Type="service", Priority=priority) for priority in range(1, 8)))
     assert world.state.kept_versions("default", "j")
     with pytest.raises(Conflict, match="model@1 is in use by j"):
@@ -93,7 +93,7 @@ def test_a_pruned_job_version_that_still_runs_keeps_its_input():
 )
 def test_no_output_is_read_from_a(steps, message):
     with pytest.raises(BadRequest, match=message):
-        World().play(*steps, register("j", inputs=[OUTPUT]))
+        NamedDataLog().play(*steps, register("j", inputs=[OUTPUT]))
 
 
 @cases(
@@ -104,7 +104,7 @@ def test_no_output_is_read_from_a(steps, message):
     file_in_a_directory=("local/out", "out/best.pt"),
 )
 def test_a_reader_may_wait_for_the(declared, output):
-    world = World()
+    world = NamedDataLog()
     producer = version(0, group("plain"), group(task={"Orch": {"Outputs": [declared]}}), job_id="train", kind="batch")
     world.apply(JobRegister(job=producer))
     reader = job_of("j", inputs=[f"job:train:{output}"], after=["train"])
@@ -118,7 +118,7 @@ def test_a_reader_may_wait_for_the(declared, output):
     collected_job=([("collect", "train", {"outcome": "complete", "output_bytes": 1})], False),
 )
 def test_a_reader_gets_every_rank_of_the_output_of(steps, is_exact):
-    world = World().play(TRAIN)
+    world = NamedDataLog().play(TRAIN)
     for rank in (1, 0):
         part = Part(slot="s", number=FINAL_NUMBER, rank=rank, ranks=2, is_final=True, origin="exit")
         world.store_record("train", part.name, kind="generation", part=part, file_bytes=rank, time=9 - rank)
@@ -134,7 +134,7 @@ def test_a_reader_gets_every_rank_of_the_output_of(steps, is_exact):
 
 
 def test_a_reader_keeps_an_output_beyond_the_history_of_its_producer():
-    world = World().play(*STORED, register("j", inputs=[OUTPUT]))
+    world = NamedDataLog().play(*STORED, register("j", inputs=[OUTPUT]))
     world.apply(HistoryUpdate(purged=(world.collect("train", outcome="complete", output_bytes=1),)))
     world.register("j", inputs=world.inputs("j"), Priority=60)
     owner = "default", "j", world.state.job("default", "j").create_index
@@ -153,12 +153,12 @@ PUT_BY_OWNER = "apply", DataVersionCreate(namespace="default", name="model", upl
     name_that_came_too_late=([register("j", inputs=["corpus"], ParentID="p"), ("put", "corpus")], "not pinned"),
 )
 def test_origin_of_an_input_with_a(steps, origin):
-    (info,) = World().play(*steps).described("j")
+    (info,) = NamedDataLog().play(*steps).described("j")
     assert info.origin.startswith(origin)
 
 
 def test_a_deletion_names_an_endpoint_as_such():
-    world = World()
+    world = NamedDataLog()
     for number in (2, 3):
         job = job_of("chat", inputs=[f"model@{number}"], Type="service")
         world.apply(JobRegister(job=job.changed(orch=version(0, Orch={"Endpoint": {}}).orch)))
@@ -176,7 +176,7 @@ def test_a_folded_record_keeps_the_bytes_of_a_deleted_version_with_the(address, 
 
 
 def test_a_service_that_has_ended_uses_no_version():
-    world = World().play(register("j", inputs=["model@1"], Type="service"), ("run", "j"))
+    world = NamedDataLog().play(register("j", inputs=["model@1"], Type="service"), ("run", "j"))
     assert world.play(("delete", "model", 1)).numbers("model") == (2, 3)
 
 

@@ -8,7 +8,7 @@ from orch.model.errors import BadRequest
 from orch.model.run_data.named_data import PUBLICATIONS, DataVersionCreate, candidate_name, items_writer
 from orch.model.run_data.stored import INPUT_NAME, RESUME_AFTER, Content, Part
 from tests.core.state.run_data.name_log import Log, job_of
-from tests.core.state.run_data.name_world import World
+from tests.core.state.run_data.name_world import NamedDataLog
 from tests.support import run_blocks
 from tests.support.cases import cases
 from tests.support.snapshots import saved, upload
@@ -57,7 +57,7 @@ MODEL = (("model", 4),)
     success_of_a_namesake=([*TRAINED, *DEPENDANT, ("purge", "train"), ("register", "train"), ("run", "train")], {}),
 )
 def test_publications_after(steps, expected):
-    assert publications(World().play(*steps)) == expected
+    assert publications(NamedDataLog().play(*steps)) == expected
 
 
 def test_level_5_publishes_and_pins_and_a_purge_leaves_nothing():
@@ -71,7 +71,7 @@ def test_level_5_publishes_and_pins_and_a_purge_leaves_nothing():
 
 
 def test_a_job_publishes_although_another_of_its_tasks_does_not():
-    world, job = World(), job_of("train", publish=["model"])
+    world, job = NamedDataLog(), job_of("train", publish=["model"])
     (group,) = job.task_groups
     tasks = (group.tasks[0].changed(name="helper", orch=None), *group.tasks)
     world.apply(JobRegister(job=job.changed(task_groups=(group.changed(tasks=tasks),)), eval=make_eval("e", "train")))
@@ -80,13 +80,15 @@ def test_a_job_publishes_although_another_of_its_tasks_does_not():
 
 
 def test_a_job_without_allocations_and_a_job_without_names_publish_nothing():
-    world = World().play(("register_idle", "idle", {"publish": ["model"]}), ("register", "j", {"inputs": ["model"]}))
+    world = NamedDataLog().play(
+        ("register_idle", "idle", {"publish": ["model"]}), ("register", "j", {"inputs": ["model"]})
+    )
     world.run("j")
     assert (publications(world), world.outcome("idle").status) == ({}, "complete")
 
 
 def test_an_array_publishes_the_files_of_its_items_once():
-    world = World().play(("register", "train", {"publish": ["model"], "Orch": run_blocks.array(3)}))
+    world = NamedDataLog().play(("register", "train", {"publish": ["model"], "Orch": run_blocks.array(3)}))
     world.commit("train", candidate_name("model", items_writer(0), 1))
     world.run("train")
     world.register("train", publish=["model"], Orch=run_blocks.array(3), Priority=60)
@@ -96,13 +98,13 @@ def test_an_array_publishes_the_files_of_its_items_once():
 
 
 def test_a_stopped_reader_is_not_pinned():
-    world = World().play(TRAIN, ("register", "b", {"inputs": ["model"], "after": ["train"]}), ("stop", "b"))
+    world = NamedDataLog().play(TRAIN, ("register", "b", {"inputs": ["model"], "after": ["train"]}), ("stop", "b"))
     world.play(("finish_evals", "b"), ("run", "train", "model"))
     assert world.inputs("b") == ["model"]
 
 
 def test_a_version_is_found_by_its_job_and_by_its_input():
-    world = World().play(
+    world = NamedDataLog().play(
         ("register", "train", {"publish": ["model"], "inputs": ["model@2"]}), ("run", "train", "model")
     )
     assert list(world.state.versions_published_by("default", "train")) == [world.version(4)]
@@ -111,12 +113,12 @@ def test_a_version_is_found_by_its_job_and_by_its_input():
 
 
 def test_a_name_without_versions_is_not_listed():
-    world = World().play(("put", "corpus"), ("delete", "model", 1, 2, 3))
+    world = NamedDataLog().play(("put", "corpus"), ("delete", "model", 1, 2, 3))
     assert [name.name for name in world.state.data_names("default")] == ["corpus"]
 
 
 def test_a_restore_does_not_free_the_numbers_of_the_undone_versions():
-    world = World()
+    world = NamedDataLog()
     snapshot = saved(world.store)
     world.put("model")
     world.apply(StateRestore(upload_id="u", parts=upload(snapshot, into=world.store, size=1 << 20)))
@@ -126,7 +128,7 @@ def test_a_restore_does_not_free_the_numbers_of_the_undone_versions():
 
 def resuming_world(*steps, has_own_start=False):
     """The job `b` asks to resume from `train`, and is not registered yet."""
-    world = World().play(("register", "train"), *steps)
+    world = NamedDataLog().play(("register", "train"), *steps)
     world.store_record("b", RESUME_AFTER, kind="blob", content=Content(size=5, inline=b"train"))
     if has_own_start:
         world.store_record("b", "resume.0", kind="resume", part=Part(slot="own"))
@@ -178,7 +180,7 @@ def test_a_publication_lasts_as_long_as_the_history_of_its_job(level):
 
 
 def test_a_collected_dependant_keeps_a_publication_until_its_own_history_ends():
-    world = World().play(*TRAINED, *DEPENDANT)
+    world = NamedDataLog().play(*TRAINED, *DEPENDANT)
     train, dependant = world.collect("train"), world.collect("b", "train")
     world.apply(HistoryUpdate(purged=(train,)))
     assert publications(world) == {"train": (True, MODEL, ())}
@@ -187,13 +189,13 @@ def test_a_collected_dependant_keeps_a_publication_until_its_own_history_ends():
 
 
 def test_the_namesake_of_a_collected_job_starts_without_a_publication():
-    world = World().play(*TRAINED)
+    world = NamedDataLog().play(*TRAINED)
     world.collect("train")
     assert publications(world.play(TRAIN)) == {}
 
 
 def test_each_group_publishes_its_own_files():
-    world, job = World(), job_of("train", publish=["model"])
+    world, job = NamedDataLog(), job_of("train", publish=["model"])
     helpers = job_of("train").task_groups[0].changed(name="helpers")
     world.apply(JobRegister(job=job.changed(task_groups=(*job.task_groups, helpers)), eval=make_eval("e", "train")))
     index = world.state.job("default", "train").create_index
@@ -206,7 +208,7 @@ def test_each_group_publishes_its_own_files():
 
 
 def test_a_job_whose_input_is_no_longer_shared_can_be_stopped_but_not_started_again():
-    world, job = World().play(("share", "team")), job_of("j", inputs=["default/model@1"], Namespace="team")
+    world, job = NamedDataLog().play(("share", "team")), job_of("j", inputs=["default/model@1"], Namespace="team")
     world.apply(JobRegister(job=job))
     world.play(("place", "j", "team"), ("share", "team", False))
     world.apply(JobRegister(job=job.changed(stop=True)))
@@ -216,7 +218,7 @@ def test_a_job_whose_input_is_no_longer_shared_can_be_stopped_but_not_started_ag
 
 @cases("order", oldest_first=1, newest_first=-1)
 def test_the_history_of_an_earlier_namesake_does_not_change_where_a_former_publication_leads(order):
-    world = World().play(("register", "train"), ("run", "train"))
+    world = NamedDataLog().play(("register", "train"), ("run", "train"))
     earlier = world.collect("train", "unrelated")
     later = world.play(*TRAINED, *DEPENDANT).collect("train")
     for key in (earlier, later)[::order]:
@@ -231,7 +233,7 @@ def test_a_run_keeps_its_own_checkpoint_if_the_job_that_it_resumes_from_is_gone(
 
 
 def test_a_version_has_the_files_of_its_ranks_in_order_and_only_the_first_warnings():
-    world, job = World(), job_of("train", publish=["model"]).changed(owner="ana")
+    world, job = NamedDataLog(), job_of("train", publish=["model"]).changed(owner="ana")
     job = job.changed(task_groups=(job.task_groups[0].changed(count=11),))
     world.apply(JobRegister(job=job, eval=make_eval("e", "train")))
     index = world.state.job("default", "train").create_index
@@ -247,7 +249,10 @@ def test_a_version_has_the_files_of_its_ranks_in_order_and_only_the_first_warnin
 
 
 def test_a_version_that_is_put_has_its_origin_and_takes_the_place_of_its_upload():
-    world, origin = World(), {"owner": "ana", "time": 5, "job_id": "train", "commit": "abc", "inputs": ("model@1",)}
+    world, origin = (
+        NamedDataLog(),
+        {"owner": "ana", "time": 5, "job_id": "train", "commit": "abc", "inputs": ("model@1",)},
+    )
     world.store_record("upload 1", INPUT_NAME, file_bytes=9, warning="old files", is_upload=True)
     world.apply(DataVersionCreate(namespace="default", name="model", upload="upload 1", **origin))
     version = world.version(4)

@@ -7,7 +7,7 @@ from orch.model.command import NamespaceDelete
 from orch.model.errors import BadRequest, Conflict
 from orch.model.run_data.named_data import PUBLICATIONS, DataNoteUpdate
 from orch.model.run_data.stored import RESUME_AFTER, Content
-from tests.core.state.run_data.name_world import World
+from tests.core.state.run_data.name_world import NamedDataLog
 from tests.support.cases import cases
 
 TEAM, DEFAULT = ("enter", "team"), ("enter", "default")
@@ -21,7 +21,7 @@ def model_of(world, namespace):
 
 
 def test_a_success_publishes_and_pins_only_in_its_namespace():
-    world = World().play(TRAIN, READER, TEAM, TRAIN, READER, TRAINS)
+    world = NamedDataLog().play(TRAIN, READER, TEAM, TRAIN, READER, TRAINS)
     assert (world.numbers("model"), world.inputs("b")) == ((1,), ["model@1"])
     assert (world.play(DEFAULT).numbers("model"), world.inputs("b")) == ((1, 2, 3), ["model"])
     assert world.play(TRAINS).inputs("b") == ["model@4"]
@@ -44,12 +44,12 @@ def test_a_success_publishes_and_pins_only_in_its_namespace():
     ),
 )
 def test_a_reader_follows_its_own_dependency_that_is(steps, pin):
-    assert World().play(TRAIN, TRAINS, TEAM, *steps, READER).inputs("b") == [pin]
+    assert NamedDataLog().play(TRAIN, TRAINS, TEAM, *steps, READER).inputs("b") == [pin]
 
 
 @cases("steps", unfinished=[TRAIN], finished=[TRAIN, TRAINS])
 def test_another_teams_name_ignores_a_publishing_dependency_that_is(steps):
-    world = World().play(("share", "team"), TEAM, *steps)
+    world = NamedDataLog().play(("share", "team"), TEAM, *steps)
     world.submit("j", inputs=["default/model"], after=["train"])
     (info,) = world.described("j")
     assert info.ref == "default/model@3" and info.origin.endswith("shared by namespace default")
@@ -57,7 +57,7 @@ def test_another_teams_name_ignores_a_publishing_dependency_that_is(steps):
 
 @cases("reference, is_in_use", own_name=("model@1", False), shared_name=("default/model@1", True))
 def test_a_team_uses_a_version_only_through_the(reference, is_in_use):
-    world = World().play(("share", "team"), TEAM, ("put", "model"), ("register", "j", {"inputs": [reference]}))
+    world = NamedDataLog().play(("share", "team"), TEAM, ("put", "model"), ("register", "j", {"inputs": [reference]}))
     used, unused = ("default", "team") if is_in_use else ("team", "default")
     with pytest.raises(Conflict):
         world.play(("enter", used), ("delete", "model", 1))
@@ -65,7 +65,7 @@ def test_a_team_uses_a_version_only_through_the(reference, is_in_use):
 
 
 def test_the_commands_of_a_name_leave_its_namesake_alone():
-    world = World()
+    world = NamedDataLog()
     before = model_of(world, "default"), named_data.versions_of(world.state, model_of(world, "default"))
     world.play(TEAM, ("put", "model"), ("put", "model"), ("tag", "model", "best", 2), ("share", "default"))
     world.apply(DataNoteUpdate(namespace="team", name="model", number=2, note="good"))
@@ -78,7 +78,7 @@ def test_the_commands_of_a_name_leave_its_namesake_alone():
 
 def test_a_deletion_names_no_service_of_another_namespace():
     versions = (("register", "j", {"inputs": [f"model@{number}"], "Type": "service"}) for number in (1, 2))
-    world = World().play(TEAM, ("put", "model"), ("put", "model"), *versions)
+    world = NamedDataLog().play(TEAM, ("put", "model"), ("put", "model"), *versions)
     notes = {
         namespace: list(explanations.deletion_notes(world.state, model_of(world, namespace), [world.version(1)]))
         for namespace in ("default", "team")
@@ -91,7 +91,7 @@ def test_a_deletion_names_no_service_of_another_namespace():
 
 @cases("dependant, kept", own=(TEAM, {"default", "team"}), of_the_namesake=(DEFAULT, {"default"}))
 def test_a_purged_job_leaves_its_publication_only_to_a_dependant_that_is(dependant, kept):
-    world = World().play(TRAIN, TRAINS, TEAM, TRAIN, TRAINS, dependant, READER, TEAM, ("purge", "train"))
+    world = NamedDataLog().play(TRAIN, TRAINS, TEAM, TRAIN, TRAINS, dependant, READER, TEAM, ("purge", "train"))
     assert {namespace for namespace, _ in world.state.rows(PUBLICATIONS)} == kept
     world.play(dependant, ("purge", "b"))
     assert list(world.state.rows(PUBLICATIONS)) == [("default", "train")]
@@ -99,7 +99,7 @@ def test_a_purged_job_leaves_its_publication_only_to_a_dependant_that_is(dependa
 
 def test_an_output_comes_from_the_job_of_the_readers_namespace():
     reader = "register", "j", {"inputs": ["job:train:out/model"]}
-    world = World().play(TRAIN, ("store_files", "train", "foreign"), TRAINS, TEAM)
+    world = NamedDataLog().play(TRAIN, ("store_files", "train", "foreign"), TRAINS, TEAM)
     with pytest.raises(BadRequest, match='namespace "team" has no job "train"'):
         world.play(reader)
     world.play(TRAIN, ("store_files", "train"))
@@ -109,7 +109,7 @@ def test_an_output_comes_from_the_job_of_the_readers_namespace():
 
 
 def test_a_run_resumes_from_the_dependency_of_its_own_namespace():
-    world = World()
+    world = NamedDataLog()
     for namespace in ("default", "team"):
         world.play(("enter", namespace), ("register", "train"), ("store_files", "train", namespace), ("run", "train"))
     world.store_record("b", RESUME_AFTER, kind="blob", content=Content(size=5, inline=b"train"))
@@ -119,6 +119,6 @@ def test_a_run_resumes_from_the_dependency_of_its_own_namespace():
 
 
 def test_a_deleted_namespace_is_no_longer_a_reader():
-    world = World().play(("share", "team"))
+    world = NamedDataLog().play(("share", "team"))
     world.apply(NamespaceDelete(namespaces=("team",), purges=True))
     assert named_data.readers_of(world.state, model_of(world, "default")) == []

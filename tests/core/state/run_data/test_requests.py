@@ -17,7 +17,7 @@ from orch.core.state.run_data import named_data
 from orch.model.errors import BadRequest, Conflict, NotFound
 from orch.model.run_data.stored import INPUT_NAME
 from tests.core.state.run_data.name_log import Log
-from tests.core.state.run_data.name_world import World
+from tests.core.state.run_data.name_world import NamedDataLog
 from tests.support import run_blocks
 from tests.support.cases import cases
 
@@ -40,7 +40,7 @@ def decide(world, *requests):
     removed_tag_of_its_version=(TagData(OWN, "model@1", "best", removes=True), (1, 2, 3), {}),
 )
 def test_name_after_a(change, numbers, tags):
-    name = decide(World(), change)
+    name = decide(NamedDataLog(), change)
     assert (name.numbers, dict(name.tags)) == (numbers, tags)
 
 
@@ -50,7 +50,7 @@ def test_name_after_a(change, numbers, tags):
     of_all=(DeleteData(OWN, "model", all_versions=True), ()),
 )
 def test_a_tag_prevents_a_deletion(deletion, left):
-    world = World()
+    world = NamedDataLog()
     for rejected in (deletion, DeleteData(OWN, "default/model@best")):
         with pytest.raises(Conflict, match=r"model@1 has the tag .*`orch data tag -delete model best`"):
             decide(world, rejected)
@@ -76,18 +76,18 @@ def test_a_tag_prevents_a_deletion(deletion, left):
 )
 def test_request_is_rejected_for(change, message):
     with pytest.raises(BadRequest, match=message):
-        decide(World().play(("share", "team")), change)
+        decide(NamedDataLog().play(("share", "team")), change)
 
 
 def test_limit_of_tags_still_lets_a_tag_move(monkeypatch):
     monkeypatch.setattr("orch.core.operations.named_data.MAX_TAGS", 1)
-    assert decide(World(), TagData(OWN, "model", "best")).tags == (("best", 3),)
+    assert decide(NamedDataLog(), TagData(OWN, "model", "best")).tags == (("best", 3),)
     with pytest.raises(BadRequest, match="the limit"):
-        decide(World(), TagData(OWN, "model", "other"))
+        decide(NamedDataLog(), TagData(OWN, "model", "other"))
 
 
 def test_sharing_starts_and_ends():
-    world = World()
+    world = NamedDataLog()
     assert decide(world, ShareData(OWN, "model", "team")).readers
     assert not decide(world, ShareData(OWN, "model", "team", removes=True)).readers
 
@@ -100,7 +100,7 @@ def test_sharing_starts_and_ends():
     removed_note=("", (), ("", (("a", "1"),))),
 )
 def test_second_note_with(note, meta, expected):
-    world = World()
+    world = NamedDataLog()
     decide(world, NoteData(OWN, "model@best", "first", (("a", "1"),)), NoteData(OWN, "model@1", note, meta))
     assert (world.version(1).note, world.version(1).meta) == expected
 
@@ -114,7 +114,7 @@ def test_second_note_with(note, meta, expected):
 )
 def test_new_version_from_an(origin, warning, lineage):
     job = {"inputs": ["model@2"], "Orch": run_blocks.script(Commit="abc")}
-    world = World().play(("register", "j", job), ("store_files", "j"), ("run", "j"))
+    world = NamedDataLog().play(("register", "j", job), ("store_files", "j"), ("run", "j"))
     world.store_record("upload 2", INPUT_NAME, file_bytes=5, warning=warning)
     request = CreateDataVersion(OWN, "model", "2", **origin)
     decide(world, request)
@@ -127,7 +127,7 @@ def test_new_version_from_an(origin, warning, lineage):
 
 
 def test_output_of_a_failed_run_makes_no_version():
-    world = World().play(("register", "j"), ("store_files", "j"), ("fail", "j"))
+    world = NamedDataLog().play(("register", "j"), ("store_files", "j"), ("fail", "j"))
     with pytest.raises(BadRequest, match="has not succeeded"):
         decide(world, CreateDataVersion(OWN, "model", "2", job_id="j"))
 

@@ -6,12 +6,12 @@ from orch.core.state.run_data import named_data
 from orch.model.errors import BadRequest
 from orch.model.run_data.stored import RESUME_AFTER, Content
 from tests.core.state.run_data.name_log import Log
-from tests.core.state.run_data.name_world import World
+from tests.core.state.run_data.name_world import NamedDataLog
 from tests.support.cases import cases
 
 
 def resuming(*earlier):
-    world = World()
+    world = NamedDataLog()
     world.store_record("j", "resume.0", kind="resume", inputs=earlier)
     return world
 
@@ -45,7 +45,7 @@ def test_a_deleted_or_ambiguous_version_is_rejected():
 
 
 def test_a_run_waits_for_the_pin_of_the_dependency_that_it_resumes_from():
-    world = World()
+    world = NamedDataLog()
     world.submit("prepare", publish=["model"])
     world.submit("first", inputs=["model"], publish=["model"], after=["prepare"])
     world.store_record("j", RESUME_AFTER, content=Content(size=5, inline=b"first"))
@@ -61,6 +61,6 @@ def test_level_6_pins(step, pin):
     log = Log(level=6)
     log.put("model")
     log.put("model")
-    World.store_record(log, "j", "resume.0", kind="resume", inputs=("model@1",))
+    NamedDataLog.store_record(log, "j", "resume.0", kind="resume", inputs=("model@1",))
     step(log, "j", inputs=["model"])
     assert log.inputs("j") == [pin]

@@ -24,7 +24,7 @@ from orch.model.run_data.named_data import (
 from orch.model.run_data.stored import DataRecord
 from orch.model.tenants.security import Namespace
 from tests.core.state.run_data.name_log import job_of
-from tests.core.state.run_data.name_world import World
+from tests.core.state.run_data.name_world import NamedDataLog
 from tests.support import run_blocks
 from tests.support.cases import cases
 from tests.support.state_commands import make_alloc, make_eval
@@ -84,7 +84,7 @@ STORED = [TRAIN, ("store_files", "train"), ("run", "train", "model")]
     job_of_a_team_that_may_read=([("share", "team"), reads("default/model@2", Namespace="team")], {2}),
 )
 def test_deletion_is_prevented_by(steps, in_use):
-    world = World().play(*steps)
+    world = NamedDataLog().play(*steps)
     for number in sorted(world.numbers("model"), key=lambda number: number not in in_use):
         if number in in_use:
             with pytest.raises(Conflict, match=f"model@{number} is in use") as error:
@@ -96,7 +96,7 @@ def test_deletion_is_prevented_by(steps, in_use):
 
 
 def test_deletion_of_the_last_version_ends_the_sharing():
-    world = World().play(("share", "team"), ("delete", "model", 1, 2))
+    world = NamedDataLog().play(("share", "team"), ("delete", "model", 1, 2))
     assert named_data.find_version(world.state, "team", DataRef.parse("default/model")).number == 3
     world.play(("delete", "model", 3), ("put", "model"))
     with pytest.raises(NotFound, match="shares no data"):
@@ -111,7 +111,7 @@ def test_deletion_of_the_last_version_ends_the_sharing():
     service=([serves("model@2"), serves("model@3")], [2], ["Job j can no longer be reverted to its version 0"]),
 )
 def test_deletion_notes(steps, numbers, notes):
-    world = World().play(*steps)
+    world = NamedDataLog().play(*steps)
     name = named_data.names(world.state)["default", "model"]
     assert list(explanations.deletion_notes(world.state, name, list(map(world.version, numbers)))) == notes
 
@@ -166,7 +166,7 @@ def test_deletion_names_who_keeps_the_bytes(holder, space, needs, note):
     output_of_an_unfinished_dependency=([TRAIN], OUTPUT, ["train"], OUTPUT, "pinned when job train succeeds"),
 )
 def test_pin(steps, reference, dependencies, pin, origin):
-    world = World().play(*steps)
+    world = NamedDataLog().play(*steps)
     world.submit("j", inputs=[reference], after=dependencies)
     assert [(info.ref, info.origin) for info in world.described("j")] == [(pin, origin)]
     assert world.state.job_versions("default", "j") == (world.state.job("default", "j"),)
@@ -190,7 +190,7 @@ def test_pin(steps, reference, dependencies, pin, origin):
 )
 def test_pin_is_rejected_for(steps, reference, message):
     with pytest.raises(BadRequest, match=message):
-        World().play(*steps, reads(reference))
+        NamedDataLog().play(*steps, reads(reference))
 
 
 @cases(
@@ -203,7 +203,7 @@ def test_pin_is_rejected_for(steps, reference, message):
     waiting_job_with_the_same_inputs=([reads("default/model@1", Namespace="team")], {}, True),
 )
 def test_revoked_input_rejects_a(steps, fields, is_rejected):
-    world = World()
+    world = NamedDataLog()
     world.play(("share", "team"), *steps, ("share", "team", False))
     submission = reads("default/model@1", Namespace="team", Priority=60, **fields)
     if is_rejected:
@@ -217,7 +217,9 @@ def test_output_is_kept_by_its_reader_until_no_version_of_the_reader_needs_it():
     def kept():
         return [record.name for record in stored.records(world.state).values() if record.job_id == "j"]
 
-    world = World().play(TRAIN, reads(OUTPUT, after=["train"]), ("store_files", "train"), ("run", "train", "model"))
+    world = NamedDataLog().play(
+        TRAIN, reads(OUTPUT, after=["train"]), ("store_files", "train"), ("run", "train", "model")
+    )
     (pin,) = world.inputs("j")
     assert pin != OUTPUT and len(kept()) == 1 and not world.state.rows("data_input_waits")
     world.play(("purge", "train"), reads(pin, Priority=60), reads("model"))
@@ -229,7 +231,7 @@ def test_output_is_kept_by_its_reader_until_no_version_of_the_reader_needs_it():
 
 @pytest.mark.parametrize("step", [("purge", "j"), reads("model@1"), ("register", "j", {})], ids=str)
 def test_wait_for_a_producer_ends_with_the_input(step):
-    world = World().play(TRAIN, reads("model", after=["train"]))
+    world = NamedDataLog().play(TRAIN, reads("model", after=["train"]))
     assert world.state.rows("data_input_waits")
     assert not world.play(step).state.rows("data_input_waits")
     assert bool(world.state.rows("data_reading_jobs")) == (step[0] != "purge")
@@ -250,7 +252,7 @@ def test_wait_for_a_producer_ends_with_the_input(step):
     offers_without_data=([("a", 0, ""), ("b", 0, "")], None, ()),
 )
 def test_publication_of_two_allocations(offers, size, warnings):
-    world = World()
+    world = NamedDataLog()
     job = job_of("train", inputs=["model@2"], publish=["model"], Orch=run_blocks.script(Commit="abc"))
     job = job.changed(task_groups=(job.task_groups[0].changed(count=2),))
     world.apply(JobRegister(job=job, eval=make_eval("e", "train")))
@@ -293,12 +295,12 @@ def test_publication_of_two_allocations(offers, size, warnings):
     ),
 )
 def test_publication_after_a(ending, numbers):
-    world = World().play(TRAIN, ("start", "train"), ("commit", "train", candidate_name("model", "train-0", 1)))
+    world = NamedDataLog().play(TRAIN, ("start", "train"), ("commit", "train", candidate_name("model", "train-0", 1)))
     assert list(world.play(*ending).numbers("model")[3:]) == numbers
 
 
 def test_reader_keeps_its_other_records_and_the_references_of_unchanged_inputs():
-    world = World()
+    world = NamedDataLog()
     world.submit("j", inputs=["model@best"])
     world.store_record("j", "result", kind="blob")
     assert world.play(reads("model@1", Priority=60)).described("j")[0].origin == "tagged best, put"
@@ -307,7 +309,7 @@ def test_reader_keeps_its_other_records_and_the_references_of_unchanged_inputs()
 
 
 def test_tag_moves_and_is_removed_alone():
-    world = World().play(("tag", "model", "best", 2), ("tag", "model", "a", 3))
+    world = NamedDataLog().play(("tag", "model", "best", 2), ("tag", "model", "a", 3))
     assert named_data.names(world.state)["default", "model"].tags == (("a", 3), ("best", 2))
     world.tag("model", "best", 0)
     assert named_data.names(world.state)["default", "model"].tags == (("a", 3),)
@@ -323,7 +325,7 @@ def test_tag_moves_and_is_removed_alone():
 )
 def test_command_is_rejected_for_a(step, message):
     with pytest.raises(NotFound, match=message):
-        World().play(step)
+        NamedDataLog().play(step)
 
 
 @cases(
@@ -341,12 +343,12 @@ def test_last_number_after_the_restore_of_a(restored, cluster_id, has_namespace,
     view = SimpleNamespace(
         cluster_id=cluster_id, namespace=lambda name: Namespace(name=name) if has_namespace else None
     )
-    keep_numbers(World().state, view, into=tables)
+    keep_numbers(NamedDataLog().state, view, into=tables)
     name = tables.data_names.rows.get(("default", "model"))
     assert (name and (name.last_number, name.numbers)) == kept
 
 
 def test_note_belongs_to_one_version():
-    world = World()
+    world = NamedDataLog()
     world.apply(DataNoteUpdate(namespace="default", name="model", number=2, note="good", meta=(("loss", "1"),)))
     assert (world.version(2).note, world.version(2).meta, world.version(3).note) == ("good", (("loss", "1"),), "")

@@ -9,31 +9,31 @@ from orch.core.watchers import gc
 from orch.formats.state.replay import rules_at
 from orch.model.errors import UserError
 from orch.model.values import SECOND
-from tests.support.batch_world import HOUR, World, group
+from tests.support.batch_world import HOUR, BatchWorld, group
 
 TEMPLATE = {"ParameterizedJob": {"Payload": "optional"}}
 
 
-def _succeeded(world: World, job_id: str) -> bool:
+def _succeeded(world: BatchWorld, job_id: str) -> bool:
     job = world.job(job_id)
     return job.status == "dead" and not failure_of(world.store.snapshot(), job)
 
 
-def _collect(world: World) -> None:
+def _collect(world: BatchWorld) -> None:
     world.write(gc.collect(gc.FORCE, world.store.snapshot(), keep=gc.AT_ONCE, now=world.now + SECOND, ids=world.ids))
 
 
-def _dispatch(world: World, **arguments: object) -> None:
+def _dispatch(world: BatchWorld, **arguments: object) -> None:
     world.ask("job.dispatch", Namespace="default", JobID="parent", **arguments)
 
 
-def _children(world: World) -> list[str]:
+def _children(world: BatchWorld) -> list[str]:
     children = world.store.snapshot().jobs_by_parent("default", "parent")
     return [one.id for one in sorted(children, key=lambda one: one.create_index)]
 
 
 def test_dependant_waits_for_all_dependencies_and_survives_garbage_collection() -> None:
-    world = World(1)
+    world = BatchWorld(1)
     world.submit("a")
     world.submit("b", group(1, run_for="60s"))
     world.submit("c", After=["a", "b"])
@@ -55,7 +55,7 @@ def test_dependant_waits_for_all_dependencies_and_survives_garbage_collection() 
 @pytest.mark.parametrize("before_writing", [False, True])
 def test_leader_may_crash_at_any_write(before_writing: bool) -> None:
     def run(dies_at: int) -> int:
-        world = World(1, dies_at=dies_at, before_writing=before_writing)
+        world = BatchWorld(1, dies_at=dies_at, before_writing=before_writing)
         world.submit("a", group(2, run_for="1s"), MaxParallel=1)
         world.submit("b", group(2, run_for="1s"), After=["a"], Gang=True)
         world.wait(15)
@@ -68,7 +68,7 @@ def test_leader_may_crash_at_any_write(before_writing: bool) -> None:
 
 
 def test_holds_are_in_snapshots() -> None:
-    world = World(1)
+    world = BatchWorld(1)
     world.submit("a")
     world.submit("b", After=["a"])
     world.store = archive.load(archive.dump(world.store)())
@@ -78,7 +78,7 @@ def test_holds_are_in_snapshots() -> None:
 
 
 def test_failure_fails_all_dependants_and_resubmission_retries() -> None:
-    world = World(1)
+    world = BatchWorld(1)
     world.submit("a", group(1, exit_code=3))
     for name, before in ("ba", "cb", "dc"):
         world.submit(name, After=[before])
@@ -99,7 +99,7 @@ def test_failure_fails_all_dependants_and_resubmission_retries() -> None:
 
 def test_rescheduled_dependency_does_not_count_as_failed() -> None:
     retry = {"ReschedulePolicy": {"Attempts": 1, "Delay": 5 * SECOND, "Interval": HOUR}}
-    world = World(1)
+    world = BatchWorld(1)
     world.submit("a", group(1, more=retry))
     world.submit("b", After=["a"])
     world.wait(3)
@@ -110,7 +110,7 @@ def test_rescheduled_dependency_does_not_count_as_failed() -> None:
 
 @pytest.mark.parametrize(("purge", "why"), [(False, "the job was stopped"), (True, "the job was purged")])
 def test_stopped_dependency_counts_as_failed(purge: bool, why: str) -> None:
-    world = World(1)
+    world = BatchWorld(1)
     world.submit("a")
     world.submit("b", After=["a"])
     world.wait(3)
@@ -123,7 +123,7 @@ def test_stopped_dependency_counts_as_failed(purge: bool, why: str) -> None:
 
 
 def test_stopped_dependant_stays_stopped() -> None:
-    world = World(1)
+    world = BatchWorld(1)
     world.submit("a")
     world.submit("b", After=["a"])
     world.ask("job.deregister", JobID="b")
@@ -132,7 +132,7 @@ def test_stopped_dependant_stays_stopped() -> None:
 
 
 def test_new_version_waits_for_a_dependency_that_runs_again() -> None:
-    world = World(1)
+    world = BatchWorld(1)
     world.submit("a")
     world.submit("b", group(1, run_for="1h"), After=["a"])
     world.wait(20)
@@ -145,7 +145,7 @@ def test_new_version_waits_for_a_dependency_that_runs_again() -> None:
 
 
 def test_service_waits_and_a_running_service_is_never_held() -> None:
-    world, service = World(1), {"Type": "service"}
+    world, service = BatchWorld(1), {"Type": "service"}
     world.submit("migrate")
     world.submit("web", After=["migrate"], more=service)
     world.wait(5)
@@ -160,7 +160,7 @@ def test_service_waits_and_a_running_service_is_never_held() -> None:
 
 
 def test_impossible_dependencies_are_rejected() -> None:
-    world = World(1)
+    world = BatchWorld(1)
     world.submit("web", more={"Type": "service"})
     world.submit("a")
     world.submit("b", After=["a"])
@@ -173,7 +173,7 @@ def test_impossible_dependencies_are_rejected() -> None:
 
 def test_array_runs_each_index_once_within_its_limit() -> None:
     retry = {"ReschedulePolicy": {"Attempts": 1, "Delay": 5 * SECOND, "Interval": HOUR}}
-    world = World(2)
+    world = BatchWorld(2)
     world.submit("array", group(3, more=retry), group(2, "h"), MaxParallel=2)
     world.submit("next", After=["array"])
     world.wait(3)
@@ -186,14 +186,14 @@ def test_array_runs_each_index_once_within_its_limit() -> None:
 
 def test_array_keeps_the_reschedule_limit_while_retries_wait_for_a_slot() -> None:
     retry = {"ReschedulePolicy": {"Attempts": 1, "Delay": 5 * SECOND, "Interval": HOUR}}
-    world = World(1)
+    world = BatchWorld(1)
     world.submit("array", group(3, more=retry, exit_code=1), MaxParallel=1)
     world.wait(120)
     assert (world.job("array").status, len(world.allocs("array"))) == ("dead", 6)
 
 
 def test_children_take_slots_by_priority_then_in_order() -> None:
-    world = World(2)
+    world = BatchWorld(2)
     world.submit("parent", group(2), MaxParallel=1, more=TEMPLATE)
     for priority in (0, 0, 0, 70, 0):
         _dispatch(world, Priority=priority)
@@ -209,7 +209,7 @@ def test_children_take_slots_by_priority_then_in_order() -> None:
 
 
 def test_raising_the_parents_limit_releases_children() -> None:
-    world = World(1)
+    world = BatchWorld(1)
     world.submit("parent", group(1, run_for="1h"), MaxParallel=1, more=TEMPLATE)
     for _ in range(4):
         _dispatch(world)
@@ -220,7 +220,7 @@ def test_raising_the_parents_limit_releases_children() -> None:
 
 
 def test_children_inherit_a_dependency_that_was_garbage_collected() -> None:
-    world = World(1)
+    world = BatchWorld(1)
     world.submit("a")
     world.submit("parent", After=["a"], MaxParallel=1, more=TEMPLATE)
     _dispatch(world)
@@ -233,7 +233,7 @@ def test_children_inherit_a_dependency_that_was_garbage_collected() -> None:
 
 
 def test_held_launch_counts_for_prohibit_overlap() -> None:
-    world = World(1)
+    world = BatchWorld(1)
     world.submit("a", group(1, run_for="1h"))
     periodic = {"Enabled": True, "SpecType": "cron", "Specs": ["* * * * *"], "ProhibitOverlap": True}
     world.submit("parent", After=["a"], more={"Periodic": periodic})
@@ -242,7 +242,7 @@ def test_held_launch_counts_for_prohibit_overlap() -> None:
 
 
 def test_level_6_stores_the_outcomes_message_in_place_of_the_cause() -> None:
-    world = World(1)
+    world = BatchWorld(1)
     world.submit("a", group(1, exit_code=3))
     world.wait(20)
     state, job = world.store.snapshot(), world.job("a")

@@ -34,7 +34,7 @@ from orch.model.volumes.volume import (
 from tests.support.broker_cluster import Cluster, make_alloc, make_eval, make_job, make_node
 from tests.support.checker.actions import actions
 from tests.support.checker.scopes import JOB, WAITS, Scope
-from tests.support.checker.world import World
+from tests.support.checker.world import CheckedCluster
 
 STICKY = {"Volumes": {"v": {"Type": "host", "Source": "data", "Sticky": True}}}
 
@@ -57,7 +57,7 @@ def small_thresholds(monkeypatch):
     monkeypatch.setattr("orch.core.scheduling.windows.FIRST_SLOTS", 2)
 
 
-class BatchWorld(World):
+class EquippedCluster(CheckedCluster):
     """Each of the three nodes has two GPUs, a dynamic host volume and a CSI plugin."""
 
     def __init__(self, resources, group, **scope):
@@ -106,7 +106,7 @@ def omitted(monkeypatch):
     """Compares each windowed bundle's attempt with that of the whole job. Has the allocations that each left out."""
     counts = []
     bundle_of = LeaderQueues.bundle
-    schedule = World._schedule
+    schedule = CheckedCluster._schedule
 
     def outcome(world, bundle):
         attempt = attempt_generic(bundle, world.view, now=world.now, seed="seed")
@@ -129,7 +129,7 @@ def omitted(monkeypatch):
             counts.append(len(whole.allocs) - len(bundle.allocs))
         schedule(world, evaluation, token)
 
-    monkeypatch.setattr(BatchWorld, "_schedule", compared)
+    monkeypatch.setattr(EquippedCluster, "_schedule", compared)
     return counts
 
 
@@ -137,7 +137,7 @@ def omitted(monkeypatch):
 def test_windows_change_no_plan(seeds, omitted):
     for seed in seeds:
         rng = Random(seed)
-        world = BatchWorld(
+        world = EquippedCluster(
             {"CPU": rng.choice((300, 1300, 1800, 3000))},
             {**rng.choice(({}, attempts(0), attempts(1))), **rng.choice(({}, {}, STICKY))},
             groups=rng.choice((1, 2)),
@@ -171,7 +171,7 @@ def act(world, rng):
 
 
 def test_a_finished_writer_of_a_csi_volume_is_still_known_as_the_jobs_own(omitted):
-    world = BatchWorld({"CPU": 100}, csi("single-node-writer"), groups=2, array_limit=1)
+    world = EquippedCluster({"CPU": 100}, csi("single-node-writer"), groups=2, array_limit=1)
     world.submit(1)
     (first,) = world.running()
     claim = CSIClaim(allocation_id=first.id, node_id=first.node_id, mode="write", access_mode="single-node-writer")
@@ -242,7 +242,7 @@ HEAVY = pytest.mark.extended
     ],
 )
 def test_the_cost_of_an_exit_does_not_grow_with_the_count(resources, group, limit, endings, monkeypatch):
-    worlds = {count: BatchWorld(resources, group, array_limit=limit) for count in (60, 300)}
+    worlds = {count: EquippedCluster(resources, group, array_limit=limit) for count in (60, 300)}
     small, large = (lines_for_exits(world, count, endings, monkeypatch) for count, world in worlds.items())
     assert 1000 < large < 1.03 * small
 

@@ -14,7 +14,7 @@ from tests.support.quota_world import QuotaWorld, gpu_node
 TASK = {"Driver": "mock_driver", "Config": {"run_for": "10h"}}
 
 
-class World(QuotaWorld):
+class WorkerWorld(QuotaWorld):
     """A node with ten GPUs."""
 
     def __init__(self, options):
@@ -44,7 +44,7 @@ class World(QuotaWorld):
 
 @pytest.fixture(params=[run_blocks.function(1000), run_blocks.array(1000)], ids=["map", "array"])
 def world(request):
-    return World(request.param)
+    return WorkerWorld(request.param)
 
 
 def test_a_run_starts_with_a_few_workers_and_follows_the_latest_request(world):

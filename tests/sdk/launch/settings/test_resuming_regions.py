@@ -13,8 +13,8 @@ from orch.sdk.launch.regions import in_region, whereabouts
 from orch.sdk.launch.settings.resuming import find_start
 from tests.sdk.spaces import Space
 from tests.support.history import batch
-from tests.support.regions import World as Regions
-from tests.support.store_world import World
+from tests.support.regions import FederatedRegions
+from tests.support.store_world import StoreCluster
 from tests.support.threaded_cluster import ThreadedCluster
 from tests.support.wait import TIMEOUT, wait_until
 
@@ -26,7 +26,7 @@ def worlds(tmp_path_factory):
     """The regions `eu` and `us`. Only `us` has a node."""
 
     async def start():
-        regions = Regions(tmp_path_factory.mktemp("regions"))
+        regions = FederatedRegions(tmp_path_factory.mktemp("regions"))
         await asyncio.gather(regions.start("eu"), regions.start("us", nodes=1))
         await regions.join("us", "eu")
         return regions
@@ -35,7 +35,7 @@ def worlds(tmp_path_factory):
     thread = threading.Thread(target=loop.run_forever, daemon=True)
     thread.start()
     regions = asyncio.run_coroutine_threadsafe(start(), loop).result(TIMEOUT)
-    yield [World(ThreadedCluster(regions[name].address, regions[name], loop)) for name in ("eu", "us")]
+    yield [StoreCluster(ThreadedCluster(regions[name].address, regions[name], loop)) for name in ("eu", "us")]
     asyncio.run_coroutine_threadsafe(regions.close(), loop).result(TIMEOUT)
     loop.call_soon_threadsafe(loop.stop)
     thread.join()

@@ -14,7 +14,7 @@ from orch.node.fs import spool
 from orch.node.watchers.disk import gc
 from tests.support.chromium import CONTROL, Browser, Page
 from tests.support.cluster import until
-from tests.support.history import World, batch, cli, keep_only_tails, world_of
+from tests.support.history import HistoryCluster, batch, cli, keep_only_tails, world_of
 from tests.support.secured import Secured, job_of, secured, shell_task
 from tests.support.ui_steps import JOURNEY, NO_GPUS, run, sign_in
 from tests.support.wait import wait_until
@@ -155,7 +155,7 @@ async def test_history_has_calls_owner_pipeline_and_attempts(browser: Browser, t
             raise ValueError(f"bad item {item}")
         return item
 
-    def fill(world: World) -> str:
+    def fill(world: HistoryCluster) -> str:
         owner = world.client.put("/v1/acl/token", {"Type": "management", "Name": "night shift"}).data
         cluster = orch.Cluster(orch.Client(world.address, token=owner["SecretID"]))
         sweep = orch.function(cluster=cluster, cpu=50, memory="200MiB")(score).map(range(40), max_parallel=1)
