@@ -197,8 +197,7 @@ def test_the_leader_lists_a_larger_ray_less_often(monkeypatch, size, listings):
     records = {str(number): {} for number in range(size)}
     monkeypatch.setattr(supervisor, "hosts", lambda: counts.update(["hosts"]) or hosts)
     monkeypatch.setattr(groups, "alive_nodes", lambda: counts.update(["ledger"]) or records)
-    for name in ("remove_stale", "release_ids_of_dead_nodes"):
-        monkeypatch.setattr(groups, name, lambda: None)
+    monkeypatch.setattr(groups, "remove_stale", lambda: None)
     watcher = host_watcher.HostWatcher(None, tuple)
     watcher._due[""] = float("inf")  # every host has its agent
     loop.create_task(watcher.run(lambda: True))

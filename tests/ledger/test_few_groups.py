@@ -6,8 +6,9 @@ import random
 
 import pytest
 
+from orch.core.ledger.keeping import LINGER, LONGEST, MAX_DOUBLINGS
 from orch.core.ledger.layout import CPU, MEMORY, Slot
-from orch.core.ledger.reservations import LINGER, MAX_DOUBLINGS, Claim
+from orch.core.ledger.reservations import Claim
 from tests.ledger.ray_model import TOTALS, Host, gpus
 
 ALL_GPUS = gpus(0, 1, 2, 3).devices
@@ -100,13 +101,48 @@ def test_removals_become_rare_until_rays_own_work_waits() -> None:
         host.run(0.25)
         removed.append(host.removed)
     assert removed[-1] - removed[150] < 50 < removed[50] / 5, "less than one removal for each job"
-    assert len(host.granted) <= 14 and host.ledger.keeps_unused(host.now)
+    assert len(host.granted) <= 14 and host.ledger.unused(host.now)
     host.ledger.demanded, memory = {"GPU"}, host.free(MEMORY)
     host.run(2.5)
     assert (host.free("GPU"), host.free(MEMORY)) == (4, memory) != (4, 6_000)
     host.now += LINGER * 2**MAX_DOUBLINGS
     host.run(2.5)
     assert host.free(MEMORY) == 6_000, "without any demand too, Ray gets everything back in the end"
+
+
+def test_in_a_large_cluster_the_groups_pass_from_job_to_job_and_go_back_after_a_day() -> None:
+    host, rng = Host(), random.Random(1)
+    host.ledger.hosts = 2000
+    granted: set[object] = set()
+    for _ in range(60):
+        host.submit("job", Claim(rng.randint(1, 35_000), rng.randint(1, 7_000), gpus(rng.randrange(4)).devices))
+        host.run(2.5)
+        assert "job" in host.running
+        host.stop("job")
+        host.now += 1_000
+        host.run(0.25)
+        assert granted <= (granted := set(host.granted))
+    assert host.removed < 5, "only requests that Ray could not grant"
+    host.submit("job", Claim(5_000, devices=gpus(3).devices))
+    host.run(0.25)
+    assert host.ledger.unused(host.now) == {CPU: 30 - host.free(CPU), MEMORY: 6_000 - host.free(MEMORY), "GPU": 3}
+    host.stop("job")
+    host.now += LONGEST
+    host.run(0.25)
+    assert host.granted == {}
+
+
+@pytest.mark.parametrize(("hosts", "gap", "is_returned"), [(50, 3, True), (2000, 75, False), (2000, 85, True)])
+def test_waiting_work_takes_no_short_gap_between_jobs_in_a_large_cluster(
+    hosts: int, gap: int, is_returned: bool
+) -> None:
+    host = Host()
+    host.ledger.hosts, host.ledger.demanded = hosts, {"GPU"}
+    host.submit("job", gpus(0))
+    host.run(2)
+    host.stop("job")
+    host.run(gap)
+    assert host.free("GPU") == (4 if is_returned else 3)
 
 
 def test_while_rays_own_work_waits_a_job_leaves_only_the_records_of_its_groups() -> None:

@@ -40,7 +40,6 @@ def test_the_groups_of_a_dead_node_are_removed_without_a_listing(monkeypatch: py
     monkeypatch.setattr(groups, "alive_nodes", nodes.copy)
     monkeypatch.setattr(groups, "existing", listing := Mock(return_value=sorted(names)))
     monkeypatch.setattr(groups, "remove", names.discard)
-    monkeypatch.setattr(groups, "release_ids_of_dead_nodes", release := Mock())
     leader = autoscaler._RayCluster(Mock(), lambda: False)
     leader.refresh()
     listing.reset_mock()
@@ -48,7 +47,7 @@ def test_the_groups_of_a_dead_node_are_removed_without_a_listing(monkeypatch: py
     leader.refresh()
     assert names == {groups.name_of("a", slot) for slot in slots}
     leader.refresh()
-    assert not listing.called and release.call_count == 2
+    assert not listing.called
 
 
 @pytest.mark.slow

@@ -14,10 +14,13 @@ import pytest
 from orch.actors.wiring.duties import read_ray, start_duties
 from orch.actors.wiring.ledger import asking
 from orch.common.ledger import groups
+from orch.common.ledger.listing import Listing
+from orch.common.protocols.ledger_messages import WatchRay
 from orch.common.rpc import ray_internals
 from orch.common.rpc.server_pool import Servers
-from orch.core.ledger.layout import CPU
-from orch.core.ledger.reservations import REMOVALS_PER_DOUBLING, RESERVATION_TIMEOUT, Claim
+from orch.core.ledger.keeping import IMPLICIT, REMOVALS_PER_DOUBLING
+from orch.core.ledger.layout import CPU, MEMORY, MIB
+from orch.core.ledger.reservations import RESERVATION_TIMEOUT, Claim
 from orch.model.errors import NotFound
 from orch.node.ledger import feed, keeper
 from orch.server.ray_readings import Readings
@@ -35,18 +38,26 @@ class Groups:
     connect = visible = actors = foreign_groups = dict
 
     def __init__(self, node_id, free):
-        self.node_id, self.free, self.slots = node_id, free, set()
+        self.node_id, self.free, self.slots, self.polls = node_id, free, set(), 0
 
     def exists(self, slot):
         return False
 
     def create(self, slot, amount):
         self.slots.add(slot)
+        self.free[self.marker(slot)] = 1000
 
     def remove(self, slot):
         self.slots.discard(slot)
+        self.free.pop(self.marker(slot), None)
+
+    def marker(self, slot):
+        return f"bundle_group_{slot.resource}{slot.number}"
 
     def state(self, slot):
+        self.polls += 1
+        if slot not in self.slots:
+            return "REMOVED"
         return "CREATED" if self.free[CPU] else "PENDING"
 
 
@@ -54,11 +65,11 @@ class Fleet:
     def __init__(self, monkeypatch, size, keepers=None, **options):
         self.loop, self.counts, self.listed_at = VirtualLoop(Random(1)), Counter(), []
         self.free = {str(number): dict(TOTALS) for number in range(size)}
-        self.demand, self.error, self.parked_at = set(), None, []
+        self.demand, self.error, self.parked_at = [], None, []
         self.readings = Readings(lambda: pytest.fail("a fault"))
         monkeypatch.setattr(keeper, "time", SimpleNamespace(monotonic=self.loop.time))
         monkeypatch.setattr(ray_internals, "available_by_node", self.list_nodes)
-        monkeypatch.setattr(groups, "demanded", lambda: self.counts.update(["demand"]) or set(self.demand))
+        monkeypatch.setattr(groups, "demanded", lambda: self.counts.update(["demand"]) or list(self.demand))
         self.hosts = [Groups(name, self.free[name]) for name in list(self.free)[:keepers]]
         callbacks = {"on_change": list, "on_idle": lambda: self.parked_at.append(self.loop.time())}
         self.keepers = [keeper.Keeper(host, lambda: NODE, ask=self.ask, **callbacks, **options) for host in self.hosts]
@@ -91,11 +102,11 @@ class Fleet:
     def wait(self, seconds):
         self.loop.run_until(self.loop.time() + seconds)
 
-    def allocate(self):
+    def allocate(self, name="a", cpu_mhz=2000, memory_mb=0):
         agent = self.keepers[0]
-        runner = SimpleNamespace(alloc=SimpleNamespace(id="a"), tasks=())
-        agent._runners["a"], agent._starts["a"] = runner, lambda: self.counts.update(["started"])
-        agent._core.request("a", Claim(cpu_mhz=2000), self.loop.time())
+        runner = SimpleNamespace(alloc=SimpleNamespace(id=name), tasks=())
+        agent._runners[name], agent._starts[name] = runner, lambda: self.counts.update(["started"])
+        agent._core.request(name, Claim(cpu_mhz, memory_mb), self.loop.time())
 
 
 @pytest.fixture
@@ -171,9 +182,64 @@ def test_demand_anywhere_frees_the_unused_groups(make_fleet):
     fleet.keepers[0]._release("a")
     fleet.wait(45)
     assert fleet.hosts[0].slots
-    fleet.demand.add(CPU)
+    fleet.demand.append({CPU: 1})
     fleet.wait(3.5)
     assert not fleet.hosts[0].slots
+
+
+@pytest.mark.parametrize(
+    ("shape", "is_returned"),
+    [
+        ({CPU: 3}, True),
+        ({CPU: 4}, False),
+        ({CPU: 2, MEMORY: 100 * MIB}, True),
+        ({CPU: 2, "node:10.0.0.9": 0.001}, False),
+        ({CPU: 2, f"{IMPLICIT}replica": 1}, True),
+    ],
+)
+def test_a_host_of_a_large_cluster_keeps_its_groups_unless_the_waiting_work_would_fit(make_fleet, shape, is_returned):
+    fleet = make_fleet(200, 1)
+    fleet.allocate(memory_mb=1100)
+    fleet.wait(3)
+    fleet.free["0"] |= {CPU: 0, MEMORY: 0}
+    fleet.keepers[0]._release("a")
+    fleet.wait(10)
+    assert len(fleet.hosts[0].slots) == 2
+    fleet.demand.append(shape)
+    fleet.wait(3.5)
+    assert any(slot.resource == CPU for slot in fleet.hosts[0].slots) != is_returned
+
+
+def test_waiting_work_gets_the_groups_as_soon_as_enough_of_them_are_unused(make_fleet):
+    fleet = make_fleet(200, 1)
+    fleet.demand.append({CPU: 6})
+    for name in "ab":
+        fleet.allocate(name, 3000)
+    fleet.wait(3)
+    fleet.free["0"][CPU] = 0
+    for name in "ab":
+        assert len(fleet.hosts[0].slots) == 2
+        fleet.keepers[0]._release(name)
+        fleet.wait(12)
+    assert len(fleet.hosts[0].slots) < 2
+
+
+def test_an_agent_that_does_not_say_what_it_could_return_is_told_of_all_demand():
+    reading = Listing({"0": {}}, [{CPU: 99}]).reading_for(WatchRay(node_id="0", resources=(CPU,), wants_demand=True))
+    assert reading.view.demanded == (CPU,)
+
+
+def test_the_head_is_asked_about_a_granted_group_only_if_the_readings_lack_the_group(make_fleet):
+    fleet = make_fleet(1)
+    (host,) = fleet.hosts
+    fleet.allocate()
+    fleet.wait(45)
+    polls, (slot,) = host.polls, host.slots
+    fleet.wait(3 * keeper.VERIFY_PERIOD)
+    assert host.polls == polls
+    host.remove(slot)  # by another program
+    fleet.wait(keeper.VERIFY_PERIOD + 3)
+    assert host.slots == {slot}
 
 
 def test_a_worker_parks_one_idle_timeout_after_its_last_use(make_fleet):

@@ -11,7 +11,6 @@ import psutil
 import pytest
 
 from tests.support.ray_cluster import worker_of
-from tests.support.ray_release import needs_tested_ray
 from tests.support.shared_host import SharedHost, eventually, shared_host
 
 pytestmark = pytest.mark.slow
@@ -30,13 +29,10 @@ def host(cluster: SharedHost) -> Iterator[SharedHost]:
     yield cluster
     for job in cluster.api.jobs():
         cluster.api.stop_job(job["ID"], purge=True)
-    cluster.user("start", "greedy", 100, 100)  # once many groups were removed, only waiting work frees unused groups
-    cluster.user("ask_for_memory", True)
+    cluster.user("ask_for_everything", True)  # once many groups were removed, only waiting work frees unused groups
     eventually(lambda: cluster.user("demanded") == ["CPU", "GPU", "memory"], "the demand")
     cluster.wait_for_groups()
-    cluster.user("stop", "greedy")
-    cluster.user("ask_for_memory", False)
-    cluster.user("end_quarantine")  # later scenarios run on reused IDs
+    cluster.user("ask_for_everything", False)
     assert cluster.double_bookings() == []
 
 
@@ -45,6 +41,7 @@ def test_orch_and_ray_never_hold_the_same_gpu(host: SharedHost) -> None:
     host.submit("train", 2)
     assert sorted(rays + host.running("train")) == ["GPU-0", "GPU-1", "GPU-2"]
     host.wait_for_groups("CPU", "GPU", "GPU")
+    eventually(lambda: host.user("listed_groups") == host.user("groups"), "the listing to show the groups")
     host.submit("next", 1)
     reason = 'devices: 3 of 3 GPUs held by job "train", Ray; waiting for Ray to release 1 GPU'
     eventually(lambda: reason in host.blocked_on("next"), "the blocked job's reason")
@@ -62,26 +59,9 @@ def test_orch_and_ray_never_hold_the_same_gpu(host: SharedHost) -> None:
     host.user("stop", "second")
 
 
-@needs_tested_ray
-def test_groups_with_reused_ids_add_no_record_and_hold_their_gpus(host: SharedHost) -> None:
-    """The previous scenario has left IDs for the job's groups."""
-    gang = host.user("pending_group", "gang", "", [8, 9])
-    of_dead_node = host.user("pending_group", "dead", "d" * 56, [1])
-    eventually(lambda: host.user("end_quarantine"), "the IDs to be free")
-    records = host.user("records")
-    assert host.user("pending_group", "gang", "", [8, 9]) == gang
-    assert host.user("pending_group", "new", "", [7])["placement_group_id"] == of_dead_node["placement_group_id"]
-    host.submit("again", 2)
-    held = host.running("again")
-    assert host.user("records") == records
-    assert sorted(held + host.actor("third", 1)) == ["GPU-0", "GPU-1", "GPU-2"]
-    eventually(lambda: host.user("available", "GPU") == 0, "Ray to have no free GPU")
-    host.user("stop", "third")
-
-
 def test_the_ledger_causes_no_warning(host: SharedHost) -> None:
     logs = "".join(path.read_text() for path in host.directory.glob("session_latest/logs/worker*.err"))
-    assert logs and "blocking ray.get" not in logs and "cannot reuse" not in logs
+    assert logs and "blocking ray.get" not in logs
 
 
 def test_a_job_with_all_gpus_has_one_group_which_a_smaller_job_does_not_inherit(host: SharedHost) -> None:

@@ -5,11 +5,11 @@ from __future__ import annotations
 import fcntl
 import json
 import sys
-import time
 from pathlib import Path
 from typing import Any
 
 import ray
+from ray.util.placement_group import PlacementGroup
 
 
 @ray.remote
@@ -69,42 +69,31 @@ class Calls:
 
         return ask_head(worker_type).value
 
-    def records(self) -> int:
-        return len(ray.util.placement_group_table())
-
-    def end_quarantine(self) -> bool:
-        """Backdate the free IDs whose removal Ray has had time to finish. Returns whether those are all free IDs."""
-        from orch.common.rpc import ray_internals
-
-        keys = [key.split("/") for key in ray_internals.list_keys("")]
-        settled = [parts for parts in keys if int(parts[2]) < time.time() - 2]
-        for parts in settled:
-            if ray_internals.delete_key("/".join(parts)):
-                ray_internals.put_key("/".join([*parts[:2], "0", *parts[3:]]))
-        return settled == keys
-
-    def pending_group(self, name: str, node_id: str, gpus: list[int]) -> dict[str, Any]:
-        """Create and remove a group as orch does. Returns the record of the live group."""
-        from orch.common.ledger import groups
-
-        group = groups.create(name, [{"GPU": count} for count in gpus], node_id, is_spread=True)
-        record = {**ray.util.placement_group_table(group), "stats": None}
-        assert (groups.state_of(name, group), groups.state_of("earlier", group)) == ("PENDING", "REMOVED")
-        groups.remove(name)
-        groups.release_ids_of_dead_nodes()
-        return record
-
     def demanded(self) -> list[str]:
         from orch.common.ledger.groups import demanded
 
-        return sorted(demanded())
+        return sorted({name for shape in demanded() for name in shape})
 
-    def ask_for_memory(self, is_wanted: bool) -> None:
-        """A placement group that stays pending."""
+    def ask_for_everything(self, is_wanted: bool) -> None:
+        """A placement group that stays pending on one host, although each of its bundles would fit."""
         if is_wanted:
-            ray.util.placement_group([{"memory": 2.0**45}], name="large")
+            ray.util.placement_group([{"CPU": 1, "GPU": 1, "memory": 2.0**20}] * 2, "STRICT_SPREAD", name="wide")
         else:
-            ray.util.remove_placement_group(ray.util.get_placement_group("large"))
+            ray.util.remove_placement_group(ray.util.get_placement_group("wide"))
+
+    def listed_groups(self) -> list[str]:
+        """The resources of the ledger's groups whose markers are in the servers' listing."""
+        from orch.common.ledger.groups import HostGroups
+        from orch.common.ledger.listing import list_nodes
+        from orch.core.ledger.layout import Slot
+
+        host = HostGroups()
+        for key, one in ray.util.placement_group_table().items():
+            if one["state"] == "CREATED" and one["name"].startswith(f"orch/{host.node_id}/"):
+                _, _, resource, number = one["name"].split("/")
+                host._handles[Slot(resource, int(number))] = PlacementGroup(ray.PlacementGroupID(bytes.fromhex(key)))
+        available = list_nodes(wants_demand=False).available[host.node_id]
+        return sorted(slot.resource for slot in host._handles if host.marker(slot) in available)
 
     def orch_actors(self) -> list[str]:
         return [actor["name"] for actor in ray.util.list_named_actors(all_namespaces=True)]

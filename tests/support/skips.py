@@ -36,7 +36,6 @@ EXPECTED = (
     "this host lacks the Python that has pickled the fixture's functions",
     # the lanes `oldest` and `newest`, in which orch turns private optimizations off
     "this Ray gets no forked workers",
-    "this Ray is newer than the tested releases",
     # fixtures that an older Python wrote; tests/compat/0.6.0-py314 runs these tests
     "only the Python that orch runs in has the node's orch",
 )

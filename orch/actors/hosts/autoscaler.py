@@ -90,8 +90,6 @@ class _RayCluster:
         else:
             for name in self._nodes.keys() - nodes.keys():
                 groups.remove_all_of(self._nodes[name])
-        if self._nodes is None or self._nodes.keys() - nodes.keys():
-            groups.release_ids_of_dead_nodes()
         self._nodes = nodes
         return any(groups.NODE_GROUP in node.get("Labels", {}) for node in nodes.values())
 
@@ -103,7 +101,7 @@ class _RayCluster:
         if needs and not parked and self._scaling.get() is Scaling.FIXED and not self._asks_for_parking():
             needs = {}  # nothing would act on the demand
         for name, group in self._created.items():
-            if group is not None and groups.state_of(groups.DEMAND + name, group) in ("CREATED", "REMOVED"):
+            if group is not None and groups.state_of(group) in ("CREATED", "REMOVED"):
                 self._demand.granted(name, now)
                 self._created[name] = None
         wanted = self._demand.groups(needs, now)

@@ -2,21 +2,16 @@
 
 from __future__ import annotations
 
-import logging
 import os
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cache
 from typing import Any, Final, final
 
-from orch.common.ledger import free_ids
 from orch.common.rpc import ray_internals
 from orch.common.rpc.host_resource import PIN
 from orch.core.ledger.layout import ACCELERATORS, ANCHOR, CPU, MEMORY, MIB, Slot, layout_of
 from orch.model.errors import SystemFailure
 from orch.model.nodes.node import Node
-
-log: Final = logging.getLogger("orch.ledger")
 
 PREFIX: Final = "orch/"
 DEMAND: Final = f"{PREFIX}demand/"
@@ -27,9 +22,6 @@ MASKS: Final = {
     "GPU": ("CUDA_VISIBLE_DEVICES", "HIP_VISIBLE_DEVICES", "ZE_AFFINITY_MASK"),
     "TPU": ("TPU_VISIBLE_CHIPS",),
 }
-
-
-_warned: Final[set[type[Exception]]] = set()
 
 
 def _ray() -> Any:
@@ -63,13 +55,13 @@ def node_record(node_id: str = "") -> Mapping[str, Any]:
     raise SystemFailure(f"Ray's head has no record of the live node {node_id or 'on which it runs'}")
 
 
-def demanded() -> set[str]:
-    """The resources for which anything in the cluster waits, except the nodes' own groups."""
+def demanded() -> list[Mapping[str, float]]:
+    """The distinct sizes of the tasks, actors and bundles that wait in the cluster, except the nodes' own groups."""
     requests = ray_internals.pending_requests()
     if requests is None:
-        return {CPU, MEMORY, *ACCELERATORS}
-    others = (names for group, names in requests if group.startswith(DEMAND) or not group.startswith(PREFIX))
-    return {name for names in others for name in names}
+        return [{name: 0} for name in (CPU, MEMORY, *ACCELERATORS)]
+    others = (shape for group, shape in requests if group.startswith(DEMAND) or not group.startswith(PREFIX))
+    return list({frozenset(shape.items()): shape for shape in others}.values())
 
 
 def find(name: str) -> Any | None:
@@ -80,43 +72,27 @@ def find(name: str) -> Any | None:
         return None
 
 
-@contextmanager
-def _reusing_ids() -> Iterator[None]:
-    """Reuse depends on Ray's private API, and reservations must work without reuse. Warns once per kind of error."""
-    try:
-        yield
-    except Exception as error:  # Ray's errors have no common base class
-        if type(error) not in _warned:
-            _warned.add(type(error))
-            log.warning("cannot reuse a placement group's ID, so Ray's head keeps one more record: %s", error)
-
-
 def create(name: str, bundles: Sequence[Mapping[str, float]], node_id: str = "", *, is_spread: bool = False) -> Any:
     """A detached group, on one node or on any. An existing group with this name is reused."""
     if (group := find(name)) is not None:
         return group
-    strategy = "STRICT_SPREAD" if is_spread else "PACK"
-    with _reusing_ids():
-        if group_id := free_ids.take(node_id, bundles):
-            ray_internals.create_group(group_id, name, bundles, node_id, strategy)
     selector = [{ray_internals.NODE_ID_LABEL: node_id}] * len(bundles) if node_id else None
-    return find(name) or _ray().util.placement_group(
+    return _ray().util.placement_group(
         [dict(bundle) for bundle in bundles],
-        strategy=strategy,
+        strategy="STRICT_SPREAD" if is_spread else "PACK",
         name=name,
         lifetime="detached",
         bundle_label_selector=selector,
     )
 
 
-def state_of(name: str, group: Any) -> str:
-    """PENDING, PREPARED, CREATED, RESCHEDULING or REMOVED. A group whose ID has passed to another group is REMOVED."""
-    return str(_record_of(name, group)["state"])
+def state_of(group: Any) -> str:
+    """PENDING, PREPARED, CREATED, RESCHEDULING or REMOVED."""
+    return str(_record_of(group)["state"])
 
 
-def _record_of(name: str, group: Any) -> Mapping[str, Any]:
-    record: Mapping[str, Any] = _ray().util.placement_group_table(group)
-    return record if record.get("name") == name else {"state": "REMOVED"}
+def _record_of(group: Any) -> Mapping[str, Any]:
+    return _ray().util.placement_group_table(group) or {"state": "REMOVED"}
 
 
 def _is_queued(record: Mapping[str, Any]) -> bool:
@@ -131,14 +107,6 @@ def remove(name: str) -> None:
     """Remove a group if it exists."""
     if (group := find(name)) is not None:
         _ray().util.remove_placement_group(group)
-        with _reusing_ids():
-            free_ids.add(group.id.hex())
-
-
-def release_ids_of_dead_nodes() -> None:
-    """Let other nodes reuse the IDs of dead nodes' groups."""
-    with _reusing_ids():
-        free_ids.unbind_from_dead_nodes(alive_nodes)
 
 
 def existing() -> list[str]:
@@ -232,8 +200,12 @@ class HostGroups:
 
     def state(self, slot: Slot) -> str:
         """Ray's state of a group that `create` has returned for; QUEUED while only the head delays the group."""
-        record = _record_of(self._name(slot), self._handles[slot])
+        record = _record_of(self._handles[slot])
         return "QUEUED" if _is_queued(record) else str(record["state"])
+
+    def marker(self, slot: Slot) -> str:
+        """A resource that this node lists for as long as it holds the group, which `create` has returned for."""
+        return f"bundle_group_{self._handles[slot].id.hex()}"
 
     def remove(self, slot: Slot) -> None:
         """Remove a group. Idempotent."""

@@ -8,7 +8,7 @@ from orch.model.record import Record
 
 
 class RayView(Record):
-    """What is free on one Ray node, and the resources for which Ray's own work waits anywhere in the cluster."""
+    """What is free on one Ray node, and the resources for which work of Ray waits that could use the node."""
 
     available: Mapping[str, float]
     demanded: tuple[str, ...] = ()
@@ -24,6 +24,8 @@ class WatchRay(Record):
     is_urgent: bool = False
     """An allocation waits, so the server reads twice as often."""
     wants_demand: bool = False
+    unused: Mapping[str, float] | None = None
+    """What the host could return. Only demand that would then fit counts; with None, all demand counts."""
 
 
 class RayReading(Record):

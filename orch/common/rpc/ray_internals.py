@@ -21,7 +21,6 @@ from orch.common.rpc.ray_releases import NEWEST_TESTED_RAY, installed_ray
 from orch.model.errors import SystemFailure
 
 NODE_ID_LABEL: Final = "ray.io/node-id"
-KEY_NAMESPACE: Final = b"orch-group-ids"
 GCS_SECONDS: Final = 60.0
 WORKER_MODULE: Final = "ray._private.workers.default_worker"
 WORKER_COMMAND_FLAG: Final = "--python_worker_command="
@@ -44,11 +43,6 @@ class Private(Enum):
     CONSTANTS = "ray._private:ray_constants"
     IS_MULTI_HOST = "ray._private.ray_constants:ENABLE_RAY_CLUSTER"
     GCS_CHANNEL = "ray._private.gcs_utils:create_gcs_channel"
-    PUT_KEY = "ray.experimental.internal_kv:_internal_kv_put"
-    LIST_KEYS = "ray.experimental.internal_kv:_internal_kv_list"
-    DELETE_KEY = "ray.experimental.internal_kv:_internal_kv_del"
-    GROUP_SERVICE = "ray.core.generated.gcs_service_pb2_grpc:PlacementGroupInfoGcsServiceStub"
-    GROUP_REQUEST = "ray.core.generated.gcs_service_pb2:CreatePlacementGroupRequest"
     RESOURCE_USAGE = "ray._raylet:InnerGcsClient.get_all_resource_usage"
     ACTOR_RECORD = "ray.core.generated.gcs_pb2:ActorTableData"
     GROUP_RECORD = "ray.core.generated.gcs_pb2:PlacementGroupTableData"
@@ -75,7 +69,6 @@ _OF_OWN_RAY: Final = frozenset({
 _WITH_FALLBACK: Final = frozenset({
     Private.SYSTEM_CONFIG, Private.TOKEN_AUTH, Private.DASHBOARD_ADDRESS, Private.RESOURCE_USAGE, Private.GCS_ACCESSOR,
     Private.ACTOR_RECORD, Private.ACTOR_STATE, Private.RESTARTING, Private.DEAD, Private.GROUP_RECORD,
-    Private.GROUP_SERVICE, Private.GROUP_REQUEST, Private.PUT_KEY, Private.LIST_KEYS, Private.DELETE_KEY,
 })  # fmt: skip
 NEEDED: Final = tuple(name for name in Private if name not in _OF_OWN_RAY | _WITH_FALLBACK)
 """A running cluster cannot do without these."""
@@ -102,17 +95,6 @@ class LiveGroup(NamedTuple):
     job_id: str
     created_ms: int
     resources: Mapping[str, float]
-
-
-class RemovedGroup(NamedTuple):
-    """A placement group that Ray has removed.
-
-    `node_id` is empty unless the group was pinned. `generation` differs between groups with the same ID.
-    """
-
-    node_id: str
-    bundles: Sequence[Mapping[str, float]]
-    generation: int
 
 
 @cache
@@ -219,75 +201,7 @@ def unregister_node(client: Any, node_id: str) -> None:
         call(request, timeout=GCS_SECONDS, metadata=[("ray_cluster_id", client.cluster_id.hex())])
 
 
-def put_key(key: str) -> None:
-    """Store a key in Ray's head. Raises: SystemFailure."""
-    require(Private.PUT_KEY)(key, b"", namespace=KEY_NAMESPACE)
-
-
-def list_keys(prefix: str) -> list[str]:
-    """The stored keys with this prefix. Raises: SystemFailure."""
-    return [key.decode() for key in require(Private.LIST_KEYS)(prefix, namespace=KEY_NAMESPACE)]
-
-
-def delete_key(key: str) -> bool:
-    """Whether this call deleted the key. Raises: SystemFailure."""
-    return bool(require(Private.DELETE_KEY)(key, namespace=KEY_NAMESPACE))
-
-
-def reusable_group(group_id: str) -> RemovedGroup | None:
-    """The removed group with this ID, if the head can schedule the ID again. Raises: SystemFailure.
-
-    After a removal between the prepare and commit phases, the head may still track the attempt, and would abort on a
-    second attempt with the same ID.
-    """
-    import ray
-
-    data = require(Private.GCS_ACCESSOR)().get_placement_group_info(ray.PlacementGroupID(bytes.fromhex(group_id)))
-    group = require(Private.GROUP_RECORD).FromString(data or b"")
-    received = group.stats.creation_request_received_ns
-    committed = received + 1000 * group.stats.end_to_end_creation_latency_us
-    is_prepared = all(bundle.node_id for bundle in group.bundles)
-    if group.state != group.REMOVED or (is_prepared and committed <= group.stats.scheduling_started_time_ns):
-        return None
-    node_id = group.bundles[0].label_selector.get(NODE_ID_LABEL, "")
-    return RemovedGroup(node_id, [dict(bundle.unit_resources) for bundle in group.bundles], received)
-
-
-def create_group(group_id: str, name: str, bundles: Sequence[Mapping[str, float]], node_id: str, strategy: str) -> None:
-    """Request a detached group with a chosen ID. The head ignores the request if a live group has the ID.
-
-    Raises: SystemFailure, and gRPC's errors.
-    """
-    import ray
-
-    context, identity = ray.get_runtime_context(), {"placement_group_id": bytes.fromhex(group_id)}
-    spec = {
-        **identity,
-        "name": name,
-        "strategy": strategy,
-        "is_detached": True,
-        "creator_job_id": bytes.fromhex(context.get_job_id()),  # the job determines the namespace
-        "creator_actor_id": ray.ActorID.nil().binary(),
-        "creator_actor_dead": True,
-        "soft_target_node_id": ray.NodeID.nil().binary(),
-        "bundles": [
-            {
-                "bundle_id": {**identity, "bundle_index": index},
-                "unit_resources": {resource: amount for resource, amount in bundle.items() if amount},
-                "label_selector": {NODE_ID_LABEL: node_id} if node_id else {},
-            }
-            for index, bundle in enumerate(bundles)
-        ],
-    }
-    request, client = require(Private.GROUP_REQUEST)(placement_group_spec=spec), require(Private.GCS_CLIENT)()
-    with require(Private.GCS_CHANNEL)(client.address) as channel:  # the channel adds Ray's token and TLS
-        call = require(Private.GROUP_SERVICE)(channel).CreatePlacementGroup
-        status = call(request, timeout=GCS_SECONDS, metadata=[("ray_cluster_id", client.cluster_id.hex())]).status
-    if status.code:
-        raise SystemFailure(f"Ray's head rejected the placement group {name}: {status.message}")
-
-
-def pending_requests() -> list[tuple[str, tuple[str, ...]]] | None:
+def pending_requests() -> list[tuple[str, dict[str, float]]] | None:
     """The resources that each queued kind of task or actor and each pending bundle asks for.
 
     A bundle comes with the name of its placement group. Falls back to None.
@@ -296,9 +210,9 @@ def pending_requests() -> list[tuple[str, tuple[str, ...]]] | None:
     if client is None or find(Private.RESOURCE_USAGE) is None:
         return None
     usage = client().get_all_resource_usage().resource_usage_data
-    queued = [("", tuple(demand.shape)) for demand in usage.resource_load_by_shape.resource_demands]
+    queued = [("", dict(demand.shape)) for demand in usage.resource_load_by_shape.resource_demands]
     groups = usage.placement_group_load.placement_group_data
-    return queued + [(group.name, tuple(bundle.unit_resources)) for group in groups for bundle in group.bundles]
+    return queued + [(group.name, dict(bundle.unit_resources)) for group in groups for bundle in group.bundles]
 
 
 def stay_on_loopback() -> None:

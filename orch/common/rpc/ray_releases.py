@@ -46,8 +46,7 @@ def untested_notice() -> str:
     """Tells an operator what an untested Ray costs."""
     return (
         f"Ray {installed_ray()} is newer than {NEWEST_TESTED_RAY}, the newest that this orch was tested with, so orch "
-        "does not use Ray's private optimizations: Ray's head keeps a record of each placement group of the ledger, "
-        "and a Ray that orch starts needs more time and memory"
+        "does not use Ray's private optimizations: a Ray that orch starts needs more time and memory"
     )
 
 

@@ -6,6 +6,7 @@ that the scheduler places around it; an allocation that loses a race with Ray is
 
 - `layout.py`: what a host advertises to Ray, in blocks and cards
 - `blocks.py`, `cards.py`: which groups to hold for CPU and memory, and for GPUs
+- `keeping.py`: when unused groups go back to Ray
 - `reservations.py`: which allocations start, wait or are declined
 - `demand.py`, `allowance.py`: which blocked jobs become autoscaler demand
 - `periods.py`: how often Ray's nodes are listed

@@ -9,18 +9,12 @@ from typing import Final, final
 
 from orch.core.ledger.blocks import Blocks, Group
 from orch.core.ledger.cards import Cards
+from orch.core.ledger.keeping import LINGER, handover_time, keep_time
 from orch.core.ledger.layout import ANCHOR, CPU, MEMORY, Card, Layout, Slot
 from orch.model.nodes.node import RayUsage
 
 RESERVATION_TIMEOUT: Final = 3.0
 """How long an allocation waits for CPU or memory that Ray's work holds before it is declined."""
-LINGER: Final = 2.0
-"""Seconds for which a granted group is kept after it was last needed, at least."""
-REMOVALS_PER_DOUBLING: Final = 32
-"""Ray's head keeps a record of a removed group for hours. Unless Ray's own work waits for a resource, the time for
-which its unused groups are kept therefore doubles again and again."""
-MAX_DOUBLINGS: Final = 11
-"""About an hour, because a program that polls `ray.available_resources()` creates no demand that orch could see."""
 NOTICE_AFTER: Final = 1.0
 FAIL_OPEN_AFTER: Final = 10.0
 """How long an allocation waits for CPU or memory when Ray does not respond. It never starts without its GPUs."""
@@ -63,7 +57,9 @@ class Ledger:
         self._is_failing_open = False
         self._removals = 0
         self.demanded: Set[str] = frozenset()
-        """The resources for which Ray's own work waits, anywhere in the cluster. The caller updates the set."""
+        """The resources for which work of Ray waits that could use this host. The caller updates the set."""
+        self.hosts = 1
+        """Ray's live nodes. The caller updates the number."""
 
     # --- allocations ---------------------------------------------------------------------------------------
 
@@ -159,18 +155,24 @@ class Ledger:
         for name, owner in owners.items():
             owner.observe(available.get(name, 0), now)
 
-    def keeps_unused(self, now: float) -> bool:
-        """Whether `demanded` matters: a group is unused, and would be removed sooner if Ray's own work waited."""
+    def unused(self, now: float) -> dict[str, float]:
+        """The most that Ray's waiting work could get back, with memory in MiB. Empty unless `demanded` matters."""
         is_unused = (group.is_granted and group.needed_at < now for group in self.groups().values())
-        return self._removals >= REMOVALS_PER_DOUBLING and any(is_unused)
+        if keep_time(self._removals, self.hosts) <= LINGER or not any(is_unused):
+            return {}
+        used = self._used(claim for claim, _ in self._waiting.values())
+        amounts = {name: max(one.held - one.pool.need(used[name]), 0) for name, one in self._blocks.items()}
+        return amounts | {
+            name: len(one.held - self._to_hold(name, self._claims())) for name, one in self._cards.items()
+        }
 
     def plan(self, now: float, linger: float | None = None) -> None:
         """Bring `groups` in line with the allocations."""
         if self.layout is None:
             return
         if linger is None:
-            linger = LINGER * (1 << min(self._removals // REMOVALS_PER_DOUBLING, MAX_DOUBLINGS))
-        lingers = dict.fromkeys(self.demanded, min(linger, LINGER))
+            linger = keep_time(self._removals, self.hosts)
+        lingers = dict.fromkeys(self.demanded, min(linger, handover_time(self.hosts)))
         before, used = self.groups(), self._used(claim for claim, _ in self._waiting.values())
         for name, blocks in self._blocks.items():
             blocks.plan(used[name], now, lingers.get(name, linger))

@@ -41,7 +41,9 @@ class _Call(NamedTuple):
         """Whether the response will be as early and as complete as a response to `wanted`."""
         sent = self.request
         is_early = sent.is_urgent >= wanted.is_urgent and (wanted.wait_ms > 0 or sent.wait_ms == 0)
-        return is_early and sent.wants_demand >= wanted.wants_demand
+        offered = sent.unused or {}
+        offers_all = all(amount <= offered.get(name, 0) for name, amount in (wanted.unused or {}).items())
+        return is_early and offers_all and sent.wants_demand >= wanted.wants_demand
 
 
 @final
@@ -53,7 +55,8 @@ class Feed:
         self._on_response = on_response
         self._call: _Call | None = None
         self._known: RayView | None = None
-        self._hosts = 1
+        self.hosts = 1
+        """Ray's live nodes at the last reading."""
         self._backoff = Backoff(FIRST_RETRY, WAIT)
         self._has_failed = False
         """After a failure no request blocks, so that the host learns at once that the servers are back."""
@@ -72,7 +75,7 @@ class Feed:
         if reading.view != self._known:
             self.changed_at = now
         self._known = reading.view
-        self._hosts = reading.hosts
+        self.hosts = reading.hosts
         self._read_at = now
         return reading.view
 
@@ -84,7 +87,7 @@ class Feed:
         request = replace(wanted, known=self._known, wait_ms=0 if self._has_failed else wanted.wait_ms)
         self._call = _Call(request, self._ask(request))
         self._call.response.add_done_callback(lambda _: self._on_response())
-        expected_at = now + request.wait_ms / 1000 + listing_period(PERIOD, self._hosts)
+        expected_at = now + request.wait_ms / 1000 + listing_period(PERIOD, self.hosts)
         self._overdue_at = min(self._overdue_at, expected_at + (GRACE if request.is_urgent else WAIT))
 
     def close(self) -> None:
@@ -116,7 +119,7 @@ class Feed:
         return reading
 
     def _own_reading(self, wanted: WatchRay, now: float) -> RayReading | None:
-        period = max(PERIOD, self._hosts / NODES_PER_SECOND)
+        period = max(PERIOD, self.hosts / NODES_PER_SECOND)
         if now < self._overdue_at or now - self._read_at < (period / 2 if wanted.is_urgent else period):
             return None
         self._read_at = now

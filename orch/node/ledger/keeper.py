@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from math import inf
 from typing import TYPE_CHECKING, Final, final
@@ -43,6 +43,7 @@ SETTLE: Final = 2 * STEADY
 """Seconds after a change of Ray's own use in which the core gets every reading, to tell whether the use is steady."""
 PINS: Final = ("node:", HOST_RESOURCE)
 VERIFY_PERIOD: Final = 30.0
+"""How often the head is asked about each granted group that the last reading did not show."""
 CLOSE_TIMEOUT: Final = 5.0
 
 
@@ -215,7 +216,7 @@ class Keeper:
                 self._core.wind_down(now)
             else:
                 self._core.plan(now)
-            keeps_unused = self._core.keeps_unused(now)
+            unused = self._core.unused(now)
             wanted, has_waiting = self._core.groups(), self._core.has_waiting
         for slot in self._in_ray.keys() - wanted.keys():
             self._in_ray[slot] = False
@@ -235,7 +236,7 @@ class Keeper:
         self._is_head_busy = False
         advanced = [self._advance(slot, group, layout, must_verify) for slot, group in wanted.items()]
         has_ungranted = not all(group.is_granted for group in wanted.values())
-        self._observe(has_waiting=has_waiting, has_ungranted=has_ungranted, wants_demand=keeps_unused)
+        self._observe(has_waiting=has_waiting, has_ungranted=has_ungranted, unused=unused)
         if any(advanced):
             self._changed_at = time.monotonic()
             if not self._closing.is_set():
@@ -273,7 +274,7 @@ class Keeper:
 
     def _advance(self, slot: Slot, group: Group, layout: Layout, must_verify: bool) -> bool:
         """Find out whether a group is granted, and then which card it has. Returns whether there was progress."""
-        if not group.is_granted or must_verify:
+        if not group.is_granted or (must_verify and not self._is_listed(slot)):
             state = "QUEUED" if self._is_head_busy and not group.is_granted else self._groups.state(slot)
             self._is_head_busy |= state == "QUEUED"
             with self._lock:
@@ -299,22 +300,27 @@ class Keeper:
             self._core.identified(slot, str(card), time.monotonic())
         return True
 
-    def _observe(self, *, has_waiting: bool, has_ungranted: bool, wants_demand: bool) -> None:
+    def _is_listed(self, slot: Slot) -> bool:
+        return self._view is not None and self._view.available.get(self._groups.marker(slot), 0) > 0
+
+    def _observe(self, *, has_waiting: bool, has_ungranted: bool, unused: Mapping[str, float]) -> None:
         """Pass a new reading of Ray's resources to the core, and ask for the next reading."""
         pins = (name for name in self._groups.totals if name.startswith(PINS))
         wanted = WatchRay(
             node_id=self._groups.node_id,
-            resources=(CPU, MEMORY, *ACCELERATORS, *pins),
+            resources=(CPU, MEMORY, *ACCELERATORS, *pins, *map(self._groups.marker, self._in_ray)),
             is_urgent=has_waiting,
-            wants_demand=wants_demand,
+            wants_demand=bool(unused),
+            unused={name: amount * MIB if name == MEMORY else amount for name, amount in unused.items()},
         )
         view = self._feed.take(wanted, time.monotonic())
         now = time.monotonic()
         if view is not None:
             self._view = view
             with self._lock:
+                self._core.hosts = self._feed.hosts
                 self._core.observe({**view.available, MEMORY: view.available[MEMORY] / MIB}, now)
-        self._core.demanded = frozenset(self._view.demanded if self._view and wants_demand else ())
+        self._core.demanded = frozenset(self._view.demanded if self._view and unused else ())
         if self._is_busy():
             self._busy_at = now
         elif (
