@@ -173,6 +173,19 @@ def test_without_servers_a_host_lists_a_larger_cluster_less_often(make_fleet, si
     assert len(fleet.listed_at) == 20  # only the server's
 
 
+def test_without_servers_a_host_of_a_very_large_cluster_asks_only_about_its_own_groups(make_fleet):
+    fleet = make_fleet(2000, 1)
+    (host,) = fleet.hosts
+    fleet.allocate()
+    fleet.wait(45)
+    fleet.error = NotFound("no server")
+    fleet.wait(100)
+    fleet.listed_at.clear()
+    host.remove(slot := min(host.slots))  # by another program
+    fleet.wait(200)
+    assert (fleet.listed_at, host.slots) == ([], {slot})
+
+
 def test_demand_anywhere_frees_the_unused_groups(make_fleet):
     fleet = make_fleet(3, 1)
     fleet.keepers[0]._core._removals = 10 * REMOVALS_PER_DOUBLING

@@ -28,6 +28,9 @@ GRACE: Final = 3.0
 FIRST_RETRY: Final = 0.25
 NODES_PER_SECOND: Final = 25
 """How many of Ray's node records a host reads in a second, if it must list the nodes itself."""
+CROWD: Final = 500
+"""Above this many hosts, those without a waiting allocation list even less often. They lose their servers together, and
+would keep the head too busy for the servers' listings."""
 
 Ask: TypeAlias = Callable[[WatchRay], Future[RayReading | None]]
 """Sends a request to any server, without blocking."""
@@ -90,6 +93,10 @@ class Feed:
         expected_at = now + request.wait_ms / 1000 + listing_period(PERIOD, self.hosts)
         self._overdue_at = min(self._overdue_at, expected_at + (GRACE if request.is_urgent else WAIT))
 
+    def is_current(self, now: float) -> bool:
+        """Whether the last reading is no older than a server would let it become."""
+        return now - self._read_at <= WAIT + 2 * listing_period(PERIOD, self.hosts)
+
     def close(self) -> None:
         """Give up the open request."""
         if self._call is not None:
@@ -120,7 +127,8 @@ class Feed:
 
     def _own_reading(self, wanted: WatchRay, now: float) -> RayReading | None:
         period = max(PERIOD, self.hosts / NODES_PER_SECOND)
-        if now < self._overdue_at or now - self._read_at < (period / 2 if wanted.is_urgent else period):
+        period *= 0.5 if wanted.is_urgent else max(self.hosts / CROWD, 1) ** 2
+        if now < self._overdue_at or now - self._read_at < period:
             return None
         self._read_at = now
         return list_nodes(wants_demand=wanted.wants_demand).reading_for(wanted)

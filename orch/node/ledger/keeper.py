@@ -301,7 +301,8 @@ class Keeper:
         return True
 
     def _is_listed(self, slot: Slot) -> bool:
-        return self._view is not None and self._view.available.get(self._groups.marker(slot), 0) > 0
+        available = self._view.available if self._view and self._feed.is_current(time.monotonic()) else {}
+        return available.get(self._groups.marker(slot), 0) > 0
 
     def _observe(self, *, has_waiting: bool, has_ungranted: bool, unused: Mapping[str, float]) -> None:
         """Pass a new reading of Ray's resources to the core, and ask for the next reading."""
