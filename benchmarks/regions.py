@@ -1,8 +1,9 @@
-"""Two federated regions on this machine, each a Ray cluster: forwarding, replication and placement.
+"""Federated regions on this machine, each a Ray cluster: forwarding, replication and placement.
 
-    python -m benchmarks.regions [--nodes 10000] [--tokens 10000] [--jobs 200] [--count 50] [--samples 500]
+    python -m benchmarks.regions [--regions 2] [--nodes 10000] [--jobs 200] [--count 50] [--only NAME,...]
 
 The regions talk over loopback without TLS, so the network's round trip is close to zero. ACLs are enabled.
+Forwarding and replication are measured between the first two regions.
 """
 
 from __future__ import annotations
@@ -10,18 +11,20 @@ from __future__ import annotations
 import argparse
 import statistics
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from functools import partial
 from typing import Any, Final
 
-from benchmarks.clusters import CLIENTS, TIMEOUT, Placed, orch_dev
-from benchmarks.support import argument_parser, job, progress, report, seconds_of, spread
+from benchmarks.clusters import CLIENTS, TIMEOUT, Placed, orch_dev, poll
+from benchmarks.support import add_only, argument_parser, job, progress, report, seconds_of, spread
 from orch.model.errors import Forbidden
 from orch.sdk.client.sync_client import Client
 from tests.support.wait import wait_until
 
+NAMES: Final = ("eu", "us", "asia", "africa")
+"""The first is the authoritative region."""
 TOKEN: Final = {"Type": "client", "Policies": ["none"], "Global": True}
 FAKE_ONLY: Final = [{"LTarget": "${attr.rack}", "Operand": "is_set"}]
 
@@ -85,47 +88,72 @@ def forwarding(eu: Client, us: Client, samples: int) -> None:
         report(f"forwarding.{name}.overhead.p50", forwarded - direct, "ms", direct_ms=round(direct, 3), samples=samples)
 
 
-def placement(eu: Client, us: Client, wanted: argparse.Namespace) -> None:
-    """Submit jobs for both regions to `eu`, and wait until all allocations are placed."""
-    placed = {"eu": Placed(eu), "us": Placed(us)}
+def placement(clients: Mapping[str, Client], wanted: argparse.Namespace) -> None:
+    """Submit jobs for all regions to `eu`, and wait until all allocations are placed."""
+    placed = {region: Placed(client) for region, client in clients.items()}
+    eu, regions = clients["eu"], len(clients)
 
     def submit(number: int) -> tuple[str, str]:
-        region = ("eu", "us")[number % 2]
+        region = NAMES[number % regions]
         document = job(f"job-{number}", count=wanted.count, Constraints=FAKE_ONLY)
         return region, eu.put("/v1/jobs", {"Job": document}, region=region).data["EvalID"]
 
     began = time.monotonic()
     with ThreadPoolExecutor(CLIENTS) as workers:
-        evals = list(workers.map(submit, range(2 * wanted.jobs)))
+        evals = list(workers.map(submit, range(regions * wanted.jobs)))
     for region, listener in placed.items():
         listener.wait({eval_id for name, eval_id in evals if name == region})
     seconds = max(placed[region].at[eval_id] for region, eval_id in evals) - began
-    summaries = [one["JobSummary"]["Summary"]["g"] for client in (eu, us) for one in client.get("/v1/jobs").data]
+    summaries = [
+        one["JobSummary"]["Summary"]["g"] for client in clients.values() for one in client.get("/v1/jobs").data
+    ]
     total = sum(one["Starting"] + one["Running"] for one in summaries)
-    assert total == 2 * wanted.jobs * wanted.count, f"only {total} allocations were placed: use more nodes"
-    report("placements", total / seconds, "1/s", regions=2, nodes_each=wanted.nodes, allocations=total)
+    assert total == regions * wanted.jobs * wanted.count, f"only {total} allocations were placed: use more nodes"
+    report("placements", total / seconds, "1/s", regions=regions, nodes_each=wanted.nodes, allocations=total)
+
+
+def multiregion(clients: Mapping[str, Client], count: int) -> None:
+    """The time from the submission of one job for all regions until its allocations run in each."""
+
+    def runs_in(client: Client) -> bool:
+        return bool(client.get("/v1/job/everywhere/summary").data["Summary"]["g"]["Running"] == count)
+
+    block = {"Regions": [{"Name": region, "Count": count} for region in clients]}
+    began = time.monotonic()
+    clients["eu"].put("/v1/jobs", {"Job": job("everywhere", count=0, Constraints=FAKE_ONLY, Multiregion=block)})
+    for region, client in clients.items():
+        poll(partial(runs_in, client), f"the job to run in {region}")
+    report("multiregion.submit_to_running", time.monotonic() - began, "s", regions=len(clients), count=count)
 
 
 def main() -> None:
-    """Start and join both regions, measure, and stop them."""
+    """Start and join the regions, measure, and stop them."""
     parser = argument_parser(__doc__, tokens=10_000)
+    parser.add_argument("--regions", type=int, default=2, choices=range(2, len(NAMES) + 1))
+    add_only(parser, ("forwarding", "replication", "placement", "multiregion"))
     parser.add_argument("--nodes", type=int, default=10_000, help="fake nodes in each region")
     parser.add_argument("--jobs", type=int, default=200, help="jobs in each region")
     parser.add_argument("--count", type=int, default=50, help="allocations of each job")
     parser.add_argument("--samples", type=int, default=500, help="forwarded requests; a tenth as many token changes")
     wanted = parser.parse_args()
     with ExitStack() as stack:
-        addresses = [start(region, wanted.nodes, stack) for region in ("eu", "us")]
-        token = Client(addresses[0]).put("/v1/acl/bootstrap").data["SecretID"]
-        eu, us = (Client(address, token, timeout=TIMEOUT) for address in addresses)
-        joined = eu.put(
-            "/v1/agent/join", {"PeerToken": Client(addresses[1]).current_token()}, address=addresses[1]
-        ).data
-        assert joined["num_joined"], joined["error"]
-        await_token(us, token, is_valid=True)
-        forwarding(eu, us, wanted.samples)
-        replication(eu, us, wanted.tokens, max(wanted.samples // 10, 1))
-        placement(eu, us, wanted)
+        addresses = {region: start(region, wanted.nodes, stack) for region in NAMES[: wanted.regions]}
+        token = Client(addresses["eu"]).put("/v1/acl/bootstrap").data["SecretID"]
+        clients = {region: Client(address, token, timeout=TIMEOUT) for region, address in addresses.items()}
+        eu, us = clients["eu"], clients["us"]
+        for region in NAMES[1 : wanted.regions]:
+            address = addresses[region]
+            joined = eu.put("/v1/agent/join", {"PeerToken": Client(address).current_token()}, address=address).data
+            assert joined["num_joined"], joined["error"]
+            await_token(clients[region], token, is_valid=True)
+        if "forwarding" in wanted.only:
+            forwarding(eu, us, wanted.samples)
+        if "replication" in wanted.only:
+            replication(eu, us, wanted.tokens, max(wanted.samples // 10, 1))
+        if "placement" in wanted.only:
+            placement(clients, wanted)
+        if "multiregion" in wanted.only:
+            multiregion(clients, wanted.count)
 
 
 if __name__ == "__main__":

@@ -1,8 +1,9 @@
 """Whether a real node under `ray start` and `orch up` leaks. Prints one JSON line for each gauge.
 
-    python -m benchmarks.soak [--jobs 50000] [--runs 2000] [--rounds 15] [--samples FILE]
+    python -m benchmarks.soak [--jobs 50000] [--runs 2000] [--calls 0] [--requests 0] [--rounds 15] [--picture FILE]
 
-Each round runs its share of the batch jobs and Python runs, collects garbage, and then samples the idle cluster: the
+Each round runs its share of the batch jobs, the Python runs, the calls of a kept worker and the requests to an
+endpoint; the worker and the endpoint end with the round. It collects garbage, and then samples the idle cluster: the
 number of processes of each kind, the largest private memory, descriptors and threads among those processes, the tasks'
 cgroups and mounts, and the bytes and files of each directory, Ray's included. History, the upload cache and orch's logs
 get small limits, so that they are full after one round. History is trimmed once a minute, so a round must take longer,
@@ -16,25 +17,31 @@ the thread pools are full, so only its counts of processes, descriptors, cgroups
 
 from __future__ import annotations
 
+import argparse
 import json
 import os
 import re
 import signal
+import sys
 import tempfile
 import time
 from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
+from http.client import HTTPConnection
 from pathlib import Path
 from statistics import median
 from typing import Final, NamedTuple
+from urllib.parse import urlsplit
 
 import psutil
 
 import orch
+from benchmarks import serving_program
 from benchmarks.clusters import NO_METADATA, TIMEOUT, poll
 from benchmarks.footprint import MIB, collect_garbage, role_of
+from benchmarks.picture import Curve, draw
 from benchmarks.support import argument_parser, job, note, progress, report
 from orch.config.settings.ray_settings import ray_variables
 from orch.node.processes import cgroups
@@ -47,6 +54,7 @@ HOST: Final = "a"
 IN_FLIGHT: Final = 50
 """Jobs that are submitted together."""
 RUNS_IN_FLIGHT: Final = 4
+CALLS_IN_FLIGHT: Final = 16
 FAILING_SHARE: Final = 10
 """Every tenth job fails."""
 RAY_TUNING: Final = ("enable_timeline", "event_stats", "enable_metrics_collection", "task_events_report_interval_ms")
@@ -166,6 +174,47 @@ def run_functions(numbers: range) -> None:
             progress(f"Python run {number + 1:,}")
 
 
+def run_calls(numbers: range) -> None:
+    """Call a function whose worker is kept."""
+
+    @orch.function(cpus=0.1, memory="128MiB", keep_warm="2s")
+    def double(number: int) -> int:
+        return 2 * number
+
+    def call(number: int) -> None:
+        assert double.submit(number).result(timeout=TIMEOUT) == 2 * number
+        if number % 100 == 0:
+            progress(f"call {number:,}")
+
+    with ThreadPoolExecutor(CALLS_IN_FLIGHT) as pool:
+        list(pool.map(call, numbers, buffersize=CALLS_IN_FLIGHT))
+
+
+def send_requests(numbers: range) -> None:
+    """Start an endpoint, send the requests through the ingress, and stop the endpoint."""
+    if not numbers:
+        return
+    with tempfile.TemporaryDirectory() as project:
+        Path(project, "server.py").write_bytes(Path(serving_program.__file__).read_bytes())
+        endpoint = orch.serve(
+            sys.executable, "server.py", name="soak", cpus=0.1, memory="128MiB", port=serving_program.PORT,
+            working_dir=project,
+        )  # fmt: skip
+    url, headers = urlsplit(endpoint.url), {"Authorization": f"Bearer {endpoint.create_token(f'from-{numbers[0]}')}"}
+    with closing(HTTPConnection(url.netloc, timeout=TIMEOUT)) as connection:
+        for number in numbers:
+            connection.request("GET", url.path or "/", headers=headers)
+            assert connection.getresponse().read() == serving_program.BODY
+            if number % 1000 == 0:
+                progress(f"request {number:,}")
+    endpoint.job.stop()
+
+
+def is_idle(client: Client) -> bool:
+    """Whether every job has ended."""
+    return all(one["Status"] == "dead" for one in client.get("/v1/jobs").data)
+
+
 def is_node_empty(cluster: Cluster) -> bool:
     """Whether the node has no directory of an allocation, and nothing in its spool."""
     directory = cluster.directory / f"data/node-{HOST}"
@@ -213,15 +262,23 @@ def take_sample(cluster: Cluster, alloc_ids: set[str]) -> Sample:
     return sample
 
 
-def soak(jobs: int, runs: int, rounds: int) -> Iterator[Sample]:
+def soak(wanted: argparse.Namespace) -> Iterator[Sample]:
     """The sample after each round."""
     alloc_ids: set[str] = set()
-    with started_cluster(history_jobs=max(1, jobs // rounds)) as cluster:
+    rounds = wanted.rounds
+
+    def share(total: int, done: int) -> range:
+        return range(total * (done - 1) // rounds, total * done // rounds)
+
+    with started_cluster(history_jobs=max(1, wanted.jobs // rounds)) as cluster:
         orch.connect(cluster.client.address)
         began = time.monotonic()
         for done in range(1, rounds + 1):
-            run_jobs(cluster.client, range(jobs * (done - 1) // rounds, jobs * done // rounds))
-            run_functions(range(runs * (done - 1) // rounds, runs * done // rounds))
+            run_jobs(cluster.client, share(wanted.jobs, done))
+            run_functions(share(wanted.runs, done))
+            run_calls(share(wanted.calls, done))
+            send_requests(share(wanted.requests, done))
+            poll(lambda: is_idle(cluster.client), "the worker and the endpoint to end", interval=0.5)
             alloc_ids |= {alloc["ID"] for alloc in cluster.client.get("/v1/allocations").data}
             collect_garbage(cluster.client)
             poll(lambda: is_node_empty(cluster), "the node to remove the collected allocations", interval=0.5)
@@ -235,6 +292,15 @@ def soak(jobs: int, runs: int, rounds: int) -> Iterator[Sample]:
 
 def _total(sample: Sample, kind: str) -> float:
     return sum(value for gauge, value in sample.items() if gauge.kind == kind)
+
+
+def curves(samples: list[Sample]) -> Iterator[Curve]:
+    """By round: the disk, and the memory and the descriptors of each kind of process."""
+    yield Curve("disk, MiB", [(done, _total(sample, "disk")) for done, sample in enumerate(samples, 1)])
+    for gauge in sorted(set().union(*samples)):
+        if gauge.kind in ("memory", "descriptors"):
+            title = f"{gauge.kind} of {gauge.subject}{', MiB' if gauge.kind == 'memory' else ''}"
+            yield Curve(title, [(done, sample[gauge]) for done, sample in enumerate(samples, 1)])
 
 
 def judge(samples: list[Sample]) -> list[str]:
@@ -261,18 +327,24 @@ def judge(samples: list[Sample]) -> list[str]:
 
 def main() -> None:
     """Run the rounds, and print the verdict."""
-    parser = argument_parser(__doc__, jobs=50_000, runs=2_000, rounds=15)
+    parser = argument_parser(__doc__, jobs=50_000, runs=2_000, calls=0, requests=0, rounds=15)
+    parser.add_argument("--picture", type=Path, help="an SVG file for the gauges' curves")
     parser.add_argument("--samples", type=Path, default=Path(os.devnull), help="a file for every round's gauges")
     options = parser.parse_args()
     if options.rounds < 3:
         parser.error("--rounds must be at least 3")
     samples = []
     with options.samples.open("w") as output:
-        for sample in soak(options.jobs, options.runs, options.rounds):
+        for sample in soak(options):
             samples.append(sample)
             values = {f"{gauge.kind} {gauge.subject}": round(value, 1) for gauge, value in sample.items()}
             print(json.dumps(values), file=output, flush=True)
-    if growing := judge(samples):
+    if options.picture:
+        draw(options.picture, "orch under a long load", list(curves(samples)), "round {:.0f}")
+    growing, gauges = judge(samples), len(set().union(*samples))
+    sizes = {name: getattr(options, name) for name in ("jobs", "runs", "calls", "requests", "rounds")}
+    report("soak.level", 100 * (1 - len(growing) / gauges), "%", gauges=gauges, **sizes)
+    if growing:
         raise SystemExit("\n".join(("Not level:", *growing)))
     note("All gauges are level.")
 

@@ -17,4 +17,5 @@ Ray's head, with hollow raylets:
 - `raylets.py`, `head_move.py`, `bring_up.py`   the cases; `nomad_idle.py` measures Nomad
 - `raylets_rig.py`     the real head and one real host, whose calls `raylets_trace.py` records
 - `raylets_hollow.py`  the hollow raylets, which replay those calls as `raylets_script.py` adapts them
+- `raylets_wire.py`    their server for the head's calls
 """

@@ -26,8 +26,8 @@ These cases have default sizes of their own, and their modules say what is real 
     gcs-calibration  a hollow raylet's calls to Ray's head beside a real host's, by method
     head-loss        2,000 hosts with tasks lose the host of Ray's head (`head_loss.py`)
     head-move        2,000 hosts join a new head in waves (`head_move.py`)
-    shared-ledger    Ray's head under `orch up`, with the ledger on 300 hosts of eight GPUs (`bring_up.py`)
-    shared-plain     Ray's head under `orch up`, with 2,000 hosts and no ledger
+    shared-ledger    Ray's head under `orch up`, with the ledger on 2,000 hosts of eight GPUs (`bring_up.py`)
+    shared-plain     Ray's head under `orch up`, with 10,000 hosts and no ledger
     nomad            three idle Nomad servers with 10,000 fake nodes (`nomad_idle.py`)
 
 Each figure is one JSON line, printed as soon as it is known. A failed case does not end the other cases. If

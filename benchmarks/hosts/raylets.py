@@ -24,7 +24,7 @@ from benchmarks.hosts.raylets_rig import CYCLE_SECONDS, SETTLE_SECONDS, Rig, run
 from benchmarks.hosts.raylets_script import Script
 from benchmarks.hosts.raylets_trace import POLL, Call, Recorder
 from benchmarks.hosts.usage import Meter
-from benchmarks.support import report
+from benchmarks.support import note, report
 
 HOSTS: Final = (1000, 3000, 10_000)
 TOLERANCE: Final = 0.1
@@ -59,6 +59,7 @@ async def listen(rig: Rig, fleet: HollowFleet, seconds: int) -> None:
     await fleet.replay(fleet.script.listening, "subscribed")
     period = min(seconds, CYCLE_SECONDS)
     cycle = fleet.script.cycle(await rig.idle_calls(period))
+    note(f"each host repeats every {period} s: {dict(Counter(step.call.method for step in cycle))}")
     for host in fleet.hosts.values():
         fleet.spawn(host.repeat(cycle, period))
     await asyncio.sleep(SETTLE_SECONDS)

@@ -7,9 +7,9 @@ what it receives. All hollow hosts share one event loop.
 from __future__ import annotations
 
 import asyncio
-import os
 import random
 import resource
+import socket
 import struct
 import time
 from collections import Counter
@@ -23,6 +23,7 @@ from ray.core.generated import node_manager_pb2 as raylet
 from benchmarks.hosts.background import Background
 from benchmarks.hosts.raylets_script import Script, Step
 from benchmarks.hosts.raylets_trace import POLL, SYNC, Call, Metadata, connect
+from benchmarks.hosts.raylets_wire import Responder
 from benchmarks.support import progress
 
 POLLS_AT_ONCE: Final = 5
@@ -35,10 +36,6 @@ WORKERS_IP: Final = "10.0.0.3"
 SERVING: Final = b"\x08\x01"
 PARALLEL_HOSTS: Final = 50
 BUNDLE_MARKER: Final = 1000
-SERVER_OPTIONS: Final = (
-    ("grpc.server.max_pending_requests", 100_000),
-    ("grpc.server.max_pending_requests_hard_limit", 100_000),
-)
 
 
 def _varint(number: int) -> bytes:
@@ -77,7 +74,9 @@ class HollowHost:
         self._jobs = 0
         self._version = 0
         self._channels: dict[str, grpc.aio.Channel] = {}
-        self._changed = asyncio.Event()
+        self.unreported = asyncio.Event()
+        """Set while the GCS has not been sent the host's current resources."""
+        self.unreported.set()
         self._load = b""
 
     def _own_text(self, text: str) -> str:
@@ -126,19 +125,6 @@ class HollowHost:
                     await self.replay([step])
             began += seconds
 
-    async def run_worker(self) -> None:
-        """What the GCS hears of a worker that starts for one task, and later exits."""
-        script, channel = self._fleet.script, self._fleet.common_channel(self._gcs)
-        start = messages.AddWorkerInfoRequest(worker_data=script.worker)
-        start.worker_data.worker_address.worker_id = os.urandom(len(self.node_id))
-        start.worker_data.worker_address.node_id = self.node_id
-        end = messages.ReportWorkerFailureRequest(worker_failure=start.worker_data)
-        end.worker_failure.is_alive = False
-        end.worker_failure.exit_type = "INTENDED_SYSTEM_EXIT"
-        for method, request in (("AddWorkerInfo", start), ("ReportWorkerFailure", end)):
-            call = channel.unary_unary(f"/ray.rpc.WorkerInfoGcsService/{method}")
-            await call(request.SerializeToString(), metadata=script.metadata)
-
     def _channel(self, peer: str) -> grpc.aio.Channel:
         if peer not in self._channels:
             self._channels[peer] = self._fleet.new_channel(self._gcs)
@@ -167,15 +153,23 @@ class HollowHost:
             del reply  # thousands of hosts would each hold a large reply during the pause
             await self._fleet.wait_to_poll()
 
-    def report_resources(self) -> asyncio.Task[None]:
-        """Keep only the resource stream open, until the task is cancelled."""
+    async def report_resources(self) -> None:
+        """Report once, on a stream that then closes. The GCS keeps the resources, and tells no later host of them."""
         call = next(step.call for step in self._fleet.script.listening if step.call.method == SYNC)
-        return self._fleet.spawn(self._sync(self._channel(call.peer), call))
+        stream = self._open_stream(self._fleet.common_channel(self._gcs), call)
+        self._load = b""
+        await self._report(stream)
+        await stream.done_writing()
+        while await stream.read() is not grpc.aio.EOF:
+            pass
+
+    def _open_stream(self, channel: grpc.aio.Channel, call: Call) -> Any:
+        metadata = tuple((key, self._own_text(value)) for key, value in call.metadata)
+        return channel.stream_stream(call.path)(metadata=metadata)
 
     async def _sync(self, channel: grpc.aio.Channel, call: Call) -> None:
-        metadata = tuple((key, self._own_text(value)) for key, value in call.metadata)
-        stream = channel.stream_stream(call.path)(metadata=metadata)
-        publisher = self._fleet.spawn(self._publish(stream)) if self._fleet.publishes else None
+        stream = self._open_stream(channel, call)
+        publisher = self._fleet.spawn(self._publish(stream)) if self._fleet.script.publishes else None
         try:
             while (batch := await stream.read()) is not grpc.aio.EOF:
                 self._fleet.counts["broadcast_bytes"] += len(batch)
@@ -186,17 +180,20 @@ class HollowHost:
         raise ConnectionError(f"the GCS has closed the resource stream of {self.name}")
 
     async def _publish(self, stream: Any) -> None:
-        """Ray's Python package lacks the classes of `ray_syncer.proto`, so this writes the fields by their numbers."""
         while True:
-            self._version += 1
-            self._changed.clear()
-            available, totals = self._resources()
-            labels = (_field(1, name.encode()) + _field(2, value.encode()) for name, value in self._labels.items())
-            view = _amounts(1, available) + _amounts(2, totals) + b"".join(_field(8, label) for label in labels)
-            await stream.write(_field(1, b"\x08" + _varint(self._version) + _field(3, view) + _field(4, self.node_id)))
-            self._fleet.counts["resource_reports"] += 1
-            await self._changed.wait()
+            await self.unreported.wait()
             await asyncio.sleep(random.uniform(0, REPORT_SECONDS))
+            await self._report(stream)
+
+    async def _report(self, stream: Any) -> None:
+        """Ray's Python package lacks the classes of `ray_syncer.proto`, so this writes the fields by their numbers."""
+        self._version += 1
+        self.unreported.clear()
+        available, totals = self._resources()
+        labels = (_field(1, name.encode()) + _field(2, value.encode()) for name, value in self._labels.items())
+        view = _amounts(1, available) + _amounts(2, totals) + b"".join(_field(8, label) for label in labels)
+        await stream.write(_field(1, b"\x08" + _varint(self._version) + _field(3, view) + _field(4, self.node_id)))
+        self._fleet.counts["resource_reports"] += 1
 
     def _resources(self) -> tuple[dict[str, float], dict[str, float]]:
         """The available and the total resources, with those that a raylet adds for each bundle."""
@@ -226,15 +223,20 @@ class HollowHost:
                 return bytes(raylet.PrepareBundleResourcesReply(success=True).SerializeToString())
             case "CommitBundleResources":
                 for bundle in raylet.CommitBundleResourcesRequest.FromString(request).bundle_specs:
-                    self.bundles[bundle.bundle_id.placement_group_id.hex()] = dict(bundle.unit_resources)
+                    self.reserve(bundle.bundle_id.placement_group_id.hex(), bundle.unit_resources)
             case "RemovePlacementGroupBundles":
                 group = raylet.RemovePlacementGroupBundlesRequest.FromString(request).placement_group_id
                 self.bundles.pop(group.hex(), None)
             case _:
                 return b""
         self._load = b""
-        self._changed.set()
+        self.unreported.set()
         return b""
+
+    def reserve(self, group: str, amounts: Mapping[str, float]) -> None:
+        """Hold the bundle of a placement group."""
+        self.bundles = self.bundles | {group: dict(amounts)}  # a keeper's thread may call this during a response
+        self._load = b""
 
     def _resource_load(self) -> bytes:
         available, totals = self._resources()
@@ -243,19 +245,19 @@ class HollowHost:
 
 
 @final
-class HollowFleet(grpc.GenericRpcHandler):
+class HollowFleet:
     """`resources` replace the real host's. The GCS's file limit decides how many connections `size` hosts get."""
 
     def __init__(self, script: Script, size: int, resources: Mapping[str, float] | None = None) -> None:
         self.script = script
         self.resources = resources or {}
-        self.publishes = script.publishes
         self.hosts: dict[str, HollowHost] = {}
         """By address."""
         self.counts = Counter[str]()
-        self._server = grpc.aio.server(handlers=[self], options=SERVER_OPTIONS)
-        self.port = self._server.add_insecure_port("0.0.0.0:0")  # the namespace has only the loopback device
-        self._most_channels = max(resource.getrlimit(resource.RLIMIT_NOFILE)[0] - size - SPARE_FILES, 1)
+        self._listener = socket.create_server(("0.0.0.0", 0))  # the namespace has only the loopback device
+        self.port: int = self._listener.getsockname()[1]
+        self._size = size
+        self._accepted = 0
         self.channels: list[grpc.aio.Channel] = []
         self._common: dict[str, grpc.aio.Channel] = {}
         self._poll_turns = asyncio.Semaphore(POLLS_AT_ONCE)
@@ -265,7 +267,8 @@ class HollowFleet(grpc.GenericRpcHandler):
     async def start(self, size: int, gcs: str) -> list[HollowHost]:
         """Make more hosts, which have not called the GCS yet."""
         if not self.hosts:
-            await self._server.start()
+            loop = asyncio.get_running_loop()
+            await loop.create_server(self._accept, sock=self._listener, backlog=socket.SOMAXCONN)
         added = [HollowHost(self, len(self.hosts) + number, gcs) for number in range(1, size + 1)]
         self.hosts |= {host.ip: host for host in added}
         return added
@@ -279,20 +282,19 @@ class HollowFleet(grpc.GenericRpcHandler):
             self.check()
         progress("")
 
-    def service(self, details: Any) -> Any:
-        """gRPC's lookup of a handler."""
-        method = details.method.rpartition("/")[2]
+    def _accept(self) -> Responder:
+        self._accepted += 1
+        return Responder(self._respond)
 
-        async def respond(request: bytes, context: Any) -> bytes:
-            self.counts[method] += 1
-            host = self.hosts.get(context.peer().split(":")[1])
-            return b"" if host is None else host.respond(method, request)  # without a host, a worker is called
-
-        return grpc.unary_unary_rpc_method_handler(respond)
+    def _respond(self, ip: str, method: str, request: bytes) -> bytes:
+        self.counts[method] += 1
+        host = self.hosts.get(ip)
+        return b"" if host is None else host.respond(method, request)  # without a host, a worker is called
 
     def new_channel(self, gcs: str) -> grpc.aio.Channel:
         """The connection of a process that stays. Beyond the file limit, processes share connections."""
-        if len(self.channels) >= self._most_channels:
+        files = resource.getrlimit(resource.RLIMIT_NOFILE)[0] - SPARE_FILES
+        if len(self.channels) >= max(files - max(self._size, self._accepted), 1):
             return random.choice(self.channels)
         self.channels.append(connect(gcs))
         return self.channels[-1]

@@ -157,7 +157,7 @@ class Rig:
         return [call for call in self.recorder.calls[self._start_calls :] if call.at < end]
 
     def processes(self) -> dict[str, psutil.Process]:
-        """The GCS, orch's server, the real host's raylet, and this process, which runs the hollow hosts."""
+        """The GCS, Ray's monitor, orch's server, the real host's raylet, and this process, with the hollow hosts."""
         processes = {"generator": psutil.Process()}
         for process in psutil.process_iter():
             with suppress(psutil.Error):
@@ -166,6 +166,8 @@ class Rig:
                     processes["gcs"] = process
                 elif process.name() == "raylet" and REAL_HOST in words:
                     processes["raylet"] = process
+                elif "autoscaler" in words and "monitor.py" in words:
+                    processes["monitor"] = process
                 elif words.startswith("ray::OrchServer"):
                     processes["server"] = process
         return processes

@@ -12,6 +12,7 @@ from benchmarks.hosts.raylets_rig import REAL_HOST
 from benchmarks.hosts.raylets_trace import POLL, SUBSCRIBE, SYNC, Call
 
 JOB_BYTES: Final = 4
+LOG: Final = "GcsPublish"
 EXITS: Final = ("ReportWorkerFailure", "MarkJobFinished")
 WRITES: Final = ("RegisterNode", "GetNextJobID", "AddJob", "AddWorkerInfo", "RegisterActor", "CreateActor", *EXITS)
 """The calls that leave a host's node, job, worker and actor records in the GCS."""
@@ -73,7 +74,7 @@ class Script:
 
     def cycle(self, calls: Sequence[Call]) -> list[Step]:
         """The periodic calls among those of the idle host."""
-        return self.steps([call for call in calls if call.method not in (POLL, SUBSCRIBE, SYNC, *EXITS)])
+        return self.steps([call for call in calls if call.method not in (POLL, SUBSCRIBE, SYNC, LOG, *EXITS)])
 
     def new_identifiers(self, name: str) -> dict[bytes, bytes]:
         """What a new host has in place of the real host's name, node ID and process IDs."""

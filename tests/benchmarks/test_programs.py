@@ -21,6 +21,7 @@ SMALL_RUNS = (
     "whole --single 3 --burst 10",
     "chunk_index --gigabytes 200 --generation-gigabytes 150 --migration-gigabytes 20",
     "overload --hosts 20 --only both --loads 3 --seconds 4 --capacity-seconds 4 --percent 100",
+    "regions --regions 3 --nodes 50 --jobs 3 --count 3 --tokens 20 --samples 10",
     "gang_restart --restarts 1",
     "edit_loop --files 50 --edits 1 --large 50 --runs 1",
     "warm_starts --turns 1 --calls 1 --scripts 1",
