@@ -1,7 +1,8 @@
 """What a cluster of `ray start` and `orch up` costs Ray's head: `--only shared-ledger,shared-plain`.
 
 Real: the GCS, orch's server and one more host, with the variables that orch asks for in a shared Ray. Ray's dashboard,
-metrics and task events are off. Simulated: all other hosts, as in `raylets.py`. Their node agents have no actor record.
+monitor, metrics and task events are off.
+Simulated: all other hosts, as in `raylets.py`. Their node agents have no actor record.
 
 Both cases measure a cluster that has settled: the GCS does not send each host the other hosts' first reports.
 
@@ -176,6 +177,8 @@ class _Ledger:
         await starts
         for name in set_up:
             delattr(self._groups, name)
+        if not is_placed:
+            self._groups.state = self._count_poll
         await self._host.report_resources()
 
     def _grant(self, slot: Slot, amount: int) -> None:
@@ -183,6 +186,11 @@ class _Ledger:
         group = PlacementGroup(ray.PlacementGroupID(os.urandom(ray.PlacementGroupID.size())))
         self._groups._handles[slot] = group
         self._host.reserve(group.id.hex(), {slot.resource: amount * MIB if slot.resource == MEMORY else amount})
+
+    def _count_poll(self, slot: Slot) -> str:
+        """The GCS has no record to poll. The figure `omitted_polls` shows whether that matters."""
+        self._fleet.counts["omitted_polls"] += 1
+        return "CREATED"
 
     def _await_grant(self, slot: Slot) -> str:
         """While the hosts fill up, their polls would take the interpreter from the raylets that must respond."""

@@ -121,7 +121,8 @@ class Rig:
         ray = RayCluster(self.directory, hosts=2)
         ray.host_address = HEAD_IP
         ray.port = RAY_PORT
-        await asyncio.to_thread(ray.start, "head")
+        own = ("--num-cpus=2", '--resources={"orch_host_head": 1}', "--object-store-memory=80000000", "--no-monitor")
+        await asyncio.to_thread(ray.start_with, "head", (*own, f"--node-ip-address={HEAD_IP}"), {}, is_head=True)
         flags = (f"-http-port={HTTP_PORT}", f"-http-host={HEAD_IP}", f"-data-dir={self.directory}/data", NO_METADATA)
         result = await asyncio.to_thread(ray.orch, "up", *flags, f"-option=ray.ledger={int(has_ledger)}")
         assert not result.returncode, result.stderr
@@ -157,7 +158,7 @@ class Rig:
         return [call for call in self.recorder.calls[self._start_calls :] if call.at < end]
 
     def processes(self) -> dict[str, psutil.Process]:
-        """The GCS, Ray's monitor, orch's server, the real host's raylet, and this process, with the hollow hosts."""
+        """The GCS, orch's server, the real host's raylet, and this process, with the hollow hosts."""
         processes = {"generator": psutil.Process()}
         for process in psutil.process_iter():
             with suppress(psutil.Error):
@@ -166,8 +167,6 @@ class Rig:
                     processes["gcs"] = process
                 elif process.name() == "raylet" and REAL_HOST in words:
                     processes["raylet"] = process
-                elif "autoscaler" in words and "monitor.py" in words:
-                    processes["monitor"] = process
                 elif words.startswith("ray::OrchServer"):
                     processes["server"] = process
         return processes
