@@ -6,7 +6,7 @@ Simulated: all other hosts, as in `raylets.py`. Their node agents have no actor 
 
 Both cases measure a cluster that has settled: the GCS does not send each host the other hosts' first reports.
 
-`shared-plain` has no ledger and is idle.
+`shared-plain` has no ledger and is idle. The GCS opens two connections to each host, which the file limit must allow.
 
 In `shared-ledger` each host has eight GPUs in eight equal allocations. The hosts together replace `STARTS_PER_SECOND`
 allocations, each after a gap in which a small cluster would return the card to Ray. Each host has a real `Keeper`,
