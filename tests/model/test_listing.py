@@ -32,3 +32,8 @@ def test_a_word_names_a_run(name, word, expected):
     assert is_named(job_id, name or job_id, word) == expected
     assert is_named(job_id, name or job_id, job_id)
     assert may_be_named(job_id, name or "train")
+
+
+def test_a_pattern_may_name_a_run_whose_id_has_replaced_some_characters():
+    assert may_be_named("exp-v1-0123456789ab", "exp.v*")
+    assert not may_be_named("exp-w1-0123456789ab", "exp.v*")

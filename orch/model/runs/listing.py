@@ -122,4 +122,6 @@ def is_named(job_id: str, name: str, word: str) -> bool:
 def may_be_named(job_id: str, word: str) -> bool:
     """As `is_named` for a job whose `-name` is unknown; the ID has the name's letters and digits."""
     stem = _RANDOM_SUFFIX.sub("", job_id)
+    if is_pattern(word) and fnmatchcase(stem, re.sub(r"[^A-Za-z0-9_*?]+", "-", word)):
+        return True
     return is_named(job_id, job_id, word) or stem == (re.sub(r"[^A-Za-z0-9_]+", "-", word).strip("-") or "run")

@@ -168,9 +168,10 @@ def _matching(state: Snapshot, wanted: Wanted, indexes: Sequence[JobIndex], now:
 
 def _collected(state: Snapshot, wanted: Wanted, indexes: Sequence[JobIndex]) -> Steps[list[JobHistory]]:
     most = MAX_SEARCHED if wanted.is_filtered and wanted.finished is not None else wanted.finished
+    is_lookup = bool(wanted.word) and most is not None  # a whole list reads the name of every job
     keys: list[tuple[str, str]] = []
     for batch in batches(newest_of([(index, COLLECTED) for index in indexes], None if wanted.word else most)):
-        keys += [key for key in batch if not wanted.word or may_be_named(key[1], wanted.word)]
+        keys += [key for key in batch if not is_lookup or may_be_named(key[1], wanted.word)]
         yield
     keys = [key for key in keys if key[1] == wanted.word] or keys
     rows = yield from in_steps(keys[:most], lambda key: collected_job(state, *key))

@@ -62,7 +62,7 @@ HISTORY = (
     limited=({"finished": "2"}, "other train-6a7b8c9d0e1f"),
     a_name_is_sought_beyond_the_limit=({"match": "eval*", "finished": "2"}, "eval-0a1b2c3d4e5f"),
     matches_are_limited=({"match": "train*", "finished": "2"}, "train-6a7b8c9d0e1f"),
-    all_matches_without_a_limit=({"match": "train*"}, "train-6a7b8c9d0e1f train"),
+    any_job_may_have_the_name=({"match": "nightly*"}, "other train-6a7b8c9d0e1f eval-0a1b2c3d4e5f train"),
     an_id_beats_a_name=({"match": "train"}, "train"),
     none_while_the_state_fills_the_list=({"finished": "1"}, ""),
 )
