@@ -55,7 +55,7 @@ class JobStates:
         self._started: dict[int, Job] = {}
         """Each job's last version that was not stopped, by the job's create index."""
         self._queued: dict[int, int] = {}
-        """By create index, the version of each job that was last shown as queued, while nothing of it ran."""
+        """By create index, the version of each job that was last shown as queued with only its own ends behind it."""
 
     def check(self, events: Sequence[Event], state: Snapshot, *, now: int) -> None:
         """Check each job that the command has touched. Raises: Violation."""
@@ -85,7 +85,9 @@ class JobStates:
         else:
             problem = _contradiction(shown, job, allocs)
         self._queued.pop(job.create_index, None)
-        if shown.state is State.QUEUED and allocs and all(alloc.is_client_terminal for alloc in allocs):
+        ends = {alloc.termination_reason for alloc in allocs if alloc.job_version == job.version}
+        has_exited = all(alloc.is_client_terminal for alloc in allocs)
+        if shown.state is State.QUEUED and has_exited and ends and ends <= _LAST_ENDS:
             self._queued[job.create_index] = job.version
         if problem:
             listed = [
@@ -218,7 +220,7 @@ def _unfinished(job: Job, allocs: Sequence[Allocation], state: Snapshot) -> set[
         return {_waiting(job, state) if job.type in (BATCH, SYSBATCH) else State.FAILED}
     if not statuses & {PENDING, RUNNING}:
         return _without_allocations(job, state, is_short=is_short)
-    if is_short and not has_calls(job):
+    if is_short and not has_calls(job) and not (job.orch and job.orch.max_parallel):
         return loops | {_waiting(job, state)}
     if RUNNING in statuses and is_detached_shell(job):
         return loops | {State.HELD}
@@ -237,8 +239,9 @@ def _may_be_over(job: Job, allocs: Sequence[Allocation], state: Snapshot, *, is_
     ends = {_slot(alloc, job): alloc.termination_reason for alloc in own}
     ends |= {_slot(alloc, job): "success" for alloc in own if alloc.termination_reason == "success"}
     planned = [one for one in state.evals_by_job(job.namespace, job.id) if one.status in ("pending", "blocked")]
-    is_planned = is_short or any(one.status == "blocked" or one.wait_until for one in planned)
-    return not is_planned and set(ends.values()) <= _LAST_ENDS
+    is_planned = any(one.status == "blocked" or one.wait_until for one in planned)
+    allowed = {"success"} if is_planned else _LAST_ENDS
+    return not is_short and set(ends.values()) <= allowed
 
 
 def _has_problem(job: Job, allocs: Sequence[Allocation]) -> bool:
@@ -311,6 +314,8 @@ def _contradiction(shown: JobState, job: Job, allocs: Sequence[Allocation]) -> s
     if shown.state is State.HELD and not is_detached_shell(job):
         is_told = shown.cause and shown.exit_code and shown.is_finished and complete is Reach.IMPOSSIBLE
         return "" if is_told else "does not show its failure"
+    if shown.is_waiting and shown.state in (State.RUNNING, State.DEGRADED) and not any(map(_is_live, allocs)):
+        return "waits while it ends"
     if shown.is_finished and any(alloc.client_status in (PENDING, RUNNING) for alloc in allocs):
         return "is finished while a task may run"
     if job.type not in (BATCH, SYSBATCH) or job.is_template:

@@ -23,6 +23,7 @@ from orch.core.state.workloads.outcome import (
 from orch.core.state.workloads.workers import have_all_items_ended
 from orch.model.allocs.alloc import PENDING, RUNNING, UNKNOWN, Allocation
 from orch.model.allocs.termination import Reason, reason_of
+from orch.model.jobs.holds import array_limit
 from orch.model.jobs.job import BATCH, DEAD, SYSBATCH, Job
 from orch.model.jobs.state import OF_OUTCOME, OWN_FAILURE, State, Verdict
 from orch.model.runs import stalls
@@ -64,6 +65,16 @@ class Condition(NamedTuple):
     def is_held_failure(self) -> bool:
         """Whether the job has failed, and its allocations can still be entered."""
         return self.state is State.HELD and self.outcome is not None
+
+    @property
+    def is_alive(self) -> bool:
+        """Whether the tasks of any allocation may run."""
+        return any(self.tally.counts[status] for status in _ALIVE)
+
+    @property
+    def is_ending(self) -> bool:
+        """Whether the job's work has ended, and only a scheduler's verdict is due."""
+        return self.state in (State.RUNNING, State.DEGRADED) and not self.is_alive
 
     @property
     def exit_code(self) -> int | None:
@@ -117,15 +128,15 @@ def _state_of_work(view: Snapshot, found: Condition) -> State:
     counts = tally.counts
     if counts[allocs.CRASH_LOOP]:
         return State.CRASH_LOOP
-    is_alive = any(counts[status] for status in _ALIVE)
-    if not is_alive and _is_ending(view, found):
+    if not found.is_alive and _is_ending(view, found):
         return State.DEGRADED if tally.broken else State.RUNNING
     if tally.broken or tally.stalled or (found.missing and counts[RUNNING]):
-        if is_alive:
+        if found.is_alive:
             return State.DEGRADED
         # Batch work that is not ending waits for a replacement.
         return _state_in_queue(view, job) if job.type in (BATCH, SYSBATCH) else State.FAILED
-    has_worker = has_calls(job) and (counts[RUNNING] or counts[PENDING])  # any worker does all the work
+    # Any worker does all the work, and a job with a limit of its own runs its allocations in turns.
+    has_worker = (has_calls(job) or array_limit(job)) and (counts[RUNNING] or counts[PENDING])
     # The scheduler counts a new job's unplaced allocations only after it has put the job into the queue.
     if (found.unplaced or job.status == PENDING) and not has_worker:
         return _state_in_queue(view, job)
@@ -150,8 +161,11 @@ def _is_ending(view: Snapshot, found: Condition) -> bool:
     if has_items(job) and have_all_items_ended(allocs_of_run(view, job)):
         return True
     slots = [] if found.unplaced else standing_allocs(view, job)
-    if not slots or any(reason_of(alloc) not in _OWN_ENDS for alloc in slots):
+    reasons = set(map(reason_of, slots))
+    if not reasons or not reasons <= _OWN_ENDS:
         return False
+    if reasons == {Reason.SUCCESS}:  # a retry that was planned for an earlier version has nothing to do
+        return True
     return not any(map(_is_for_later, view.evals_by_job(job.namespace, job.id)))
 
 

@@ -96,7 +96,7 @@ class Goals:
     @property
     def is_waiting(self) -> bool:
         """Whether work waits to be placed. One worker of a map or an array is enough to do all the work."""
-        if has_failed_into_hold(self._job):
+        if has_failed_into_hold(self._job) or self._condition.is_ending:
             return False
         if self._job.is_gang:
             # Only when the members of a broken gang have exited is it known whether the gang restarts.

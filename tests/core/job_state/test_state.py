@@ -2,7 +2,7 @@
 
 from orch.core.job_state.state import job_state
 from orch.core.job_state.submissions import Submission
-from orch.model.allocs.alloc import AllocDeploymentStatus, TaskEvent, TaskState
+from orch.model.allocs.alloc import AllocDeploymentStatus, AllocMetric, TaskEvent, TaskState
 from orch.model.jobs.resources import AllocatedResources, MemoryShare, TaskResources
 from orch.model.jobs.state import MEANINGS, State
 from orch.model.scheduling.deployment import Deployment, GroupDeployment
@@ -61,6 +61,7 @@ def test_a_cause_is_in_the_users_words(fields, shown, hidden):
     "ended, evaluation, expected",
     after_a_success=(alloc(status="complete"), {}, "running"),
     after_a_failure=(alloc(status="failed", task_states={"main": EXIT_3}), {}, "degraded"),
+    with_a_needless_retry_planned=(alloc(status="complete"), {"wait_until": NOW}, "running"),
     with_a_retry_planned=(alloc(status="failed", task_states={"main": EXIT_3}), {"wait_until": NOW}, "queued"),
     with_a_retry_blocked=(alloc(status="failed", task_states={"main": EXIT_3}), {"status": "blocked"}, "queued"),
     after_a_preemption=(alloc(status="complete", termination_reason="preempted"), {}, "queued"),
@@ -69,6 +70,13 @@ def test_a_cause_is_in_the_users_words(fields, shown, hidden):
 def test_batch_work_that_has_ended_is_queued_only_if_more_is_due(ended, evaluation, expected):
     job = version(kind="batch", status="pending")
     assert state_of(job, allocs=[ended], evals=[make_eval("next", **evaluation)]).state == expected
+
+
+def test_work_that_ends_does_not_wait_for_the_reason_that_it_once_had():
+    evals = [make_eval("old", status="complete", failed_tg_allocs={"api": AllocMetric()}), make_eval("next")]
+    assert not state_of(
+        version(kind="batch", status="pending"), allocs=[alloc(status="complete")], evals=evals
+    ).is_waiting
 
 
 def test_every_state_has_a_meaning():
