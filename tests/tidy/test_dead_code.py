@@ -29,6 +29,7 @@ CALLED_BY_LIBRARIES: Final = frozenset(
         "get_command",
         "resolve_command",
         "_repr_html_",
+        "_get_masked",
         "_new_conn",
         "_create_connection",
         "eof_received",

@@ -56,7 +56,8 @@ async def test_a_server_without_chosen_duties_runs_only_the_essential_duty(tmp_p
     spawned = []
     monkeypatch.setattr(Server, "spawn", lambda _, fault, loop: spawned.append((fault, loop)))
     async with local_cluster(tmp_path, nodes=0, schedulers=0) as cluster:
-        assert spawned == [("autopilot", cluster.server.find_place)]
+        duties = [one for one in spawned if one != ("server", cluster.server._make_first_key)]  # a new leader's errand
+        assert duties == [("autopilot", cluster.server.find_place)]
 
 
 async def test_a_server_that_fails_to_start_frees_its_log_for_the_next_try(tmp_path):

@@ -20,7 +20,7 @@ from orch.model.runs.calls import Exchange, LogEntry, Outcome, PrintedOutput, Su
 from orch.model.runs.listing import ListedJob
 from orch.model.runs.run_json import in_next_round
 from orch.model.values import HOUR, MINUTE
-from orch.server.api.runs import listing
+from orch.server.api.runs import rows
 from orch.server.api.runs.summary import Run
 from orch.server.run_data.call_log import CallLog, Leader
 from orch.server.run_data.open_pool import OpenPool
@@ -398,8 +398,8 @@ def test_a_list_shows_a_running_job_without_open_calls_as_idle(single, finished,
     server = single.parts.server
     run = Run(server.state().job(*JOB), server.state)
     row = ListedJob(id="kept", namespace="default", state=state, index=1, is_run=True)
-    assert listing._has_details(row, run.job)
-    row = single.do(listing._with_details(server, None, row, run))
+    assert rows.has_details(row, run.job)
+    row = single.do(rows.with_details(server, None, row, run))
     assert (row.state, row.item_count, row.items_done) == (shown, 1, len(finished))
 
 
