@@ -2,6 +2,7 @@
 
 import asyncio
 import base64
+import inspect
 import os
 import subprocess
 import sys
@@ -80,7 +81,8 @@ def test_output_continues_after_restarts_of_the_agent_and_the_server(running, tm
         local.start_node("n1", options=running._options)
 
     async def stop_server():
-        (api,) = (task for task in running.follower._tasks if task.get_coro().__qualname__ == "serve")
+        loops = {task: inspect.getcoroutinelocals(task.get_coro()).get("work") for task in running.follower._tasks}
+        (api,) = (task for task, loop in loops.items() if isinstance(loop, partial) and loop.func is serve)
         api.cancel()
         await asyncio.wait([api])  # closes all connections, as the end of a server's process would
         await local.end_server(server_id)
