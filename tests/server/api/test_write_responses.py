@@ -45,9 +45,9 @@ NOT_LOGGED: Final = (
     "/v1/client/", "/v1/agent/", "/v1/operator/raft/", "/v1/blob", "/v1/volumes/snapshot", "/v1/system/gc",
     "/v1/validate/", "/v1/jobs/parse", "/v1/job/{job_id:.*}/plan", "/v1/acl/identity/", "/v1/acl/oidc/auth-url",
     "/v1/namespaces/plan", "/v1/queue/forecast", "/v1/operator/upgrade/", "/v1/operator/run-data/",
-    "/v1/operator/archive/", "/v1/calls/close", "/v1/runs/certificate",
+    "/v1/operator/archive/", "/v1/calls/close", "/v1/runs/certificate", "/v1/run-data/blobs",
 )  # fmt: skip
-"""Routes that act on a node, a plugin, a bucket, a call log, the peers or the level, or that change nothing."""
+"""Routes that act on a node, a plugin, a bucket, blobs, a call log, the peers or the level, or that change nothing."""
 WITHOUT_OBJECT: Final = {
     "/v1/acl/token/onetime", "/v1/evaluations", "/v1/system/reconcile/summaries", "/v1/own-webhook",
     "/v1/operator/autopilot/configuration", "/v1/operator/scheduler/configuration",
