@@ -16,6 +16,7 @@ from tests.cli.site import Site
 from tests.support.cli import Ran, Run
 from tests.support.cli import run as run
 from tests.support.cluster import local_cluster
+from tests.support.forecasts import prompt_forecasts as prompt_forecasts
 from tests.support.wait import wait_until
 
 pytestmark = pytest.mark.slow

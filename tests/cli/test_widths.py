@@ -20,6 +20,7 @@ from orch.cli.display.terminal import Output
 from orch.model.serving.endpoints import token_digest
 from orch.sdk.client.contexts import Context, Contexts
 from tests.support.cli import Run, use_terminal
+from tests.support.forecasts import prompt_forecasts as prompt_forecasts
 from tests.support.history import HistoryCluster, batch, world_of
 from tests.support.serving import endpoint_job, ingresses
 from tests.support.wait import wait_until

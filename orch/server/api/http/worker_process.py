@@ -3,7 +3,7 @@
 A server has one interpreter, in which only one thread runs at a time. Parsing a job file of a megabyte takes seconds;
 in another process, that hardly delays other requests.
 
-    python -m orch.server.api.http.worker_process parse|validate|forecast    a packed request in, JSON out
+    python -m orch.server.api.http.worker_process parse|validate|forecast [NICENESS]    a packed request in, JSON out
 """
 
 from __future__ import annotations
@@ -78,7 +78,7 @@ async def run_in_worker(task: str, request: Record, namespace: str = NO_NAMESPAC
     package = Path(orch.__file__).parents[1]
     async with contextlib.nullcontext() if task == "forecast" else _job_files.turn(namespace):
         process = await asyncio.create_subprocess_exec(
-            *(sys.executable, "-s", "-P", "-m", "orch.server.api.http.worker_process", task),
+            *(sys.executable, "-s", "-P", "-m", "orch.server.api.http.worker_process", task, str(NICENESS)),
             stdin=asyncio.subprocess.PIPE,
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.DEVNULL,
@@ -157,11 +157,11 @@ def _forecast(data: bytes) -> Record:
     return run_forecast(unpack(data, ForecastTask))
 
 
-def _main(task: str) -> int:
+def _main(task: str, niceness: str = str(NICENESS)) -> int:
     if sys.platform != "win32":
         import resource
 
-        os.nice(NICENESS)
+        os.nice(int(niceness))
         resource.setrlimit(resource.RLIMIT_CPU, (SECONDS, SECONDS))
         if LINUX:  # macOS rejects a limit below the address space that its shared libraries reserve
             resource.setrlimit(resource.RLIMIT_AS, (MEMORY, MEMORY))
@@ -180,4 +180,4 @@ def _main(task: str) -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(_main(sys.argv[1]))
+    sys.exit(_main(*sys.argv[1:]))
