@@ -6,7 +6,13 @@ PROGRAM = """
 import os, time
 
 MIB = 1 << 20
+BEYOND_MEMORY = 160 * MIB  # no worker of 128 MiB can hold it, however few copies orch makes
 FAILING = ("raise", "exit", "allocate", "large argument", "large result", "overrun")
+
+
+class LargeResult:
+    def __reduce__(self):
+        return bytes, (b"x" * BEYOND_MEMORY,)
 
 
 def act(action, data):
@@ -14,15 +20,16 @@ def act(action, data):
         raise ValueError
     if action == "exit":
         os._exit(1)
-    if action in ("allocate", "large result"):
-        filled = b"x" * (400 if action == "allocate" else 70) * MIB
-        return filled if action == "large result" else 0
+    if action == "allocate":
+        return len(b"x" * 400 * MIB)
+    if action == "large result":
+        return LargeResult()
     time.sleep({"overrun": 600, "slow": 2}.get(action, 0))
     return action, len(data)
 
 
 def data_for(action):
-    return b"x" * {"large argument": 70 * MIB, "blob": MIB}.get(action, 10)
+    return b"x" * {"large argument": BEYOND_MEMORY, "blob": MIB}.get(action, 10)
 
 
 def local_values(actions):
