@@ -1,13 +1,14 @@
-"""Whether a real node under `ray start` and `orch up` leaks. Prints one JSON line for each gauge.
+"""Whether a real node under `ray start` and `orch up` leaks. Prints each round's gauges, and their verdicts.
 
-    python -m benchmarks.soak [--jobs 50000] [--runs 2000] [--calls 0] [--requests 0] [--rounds 15] [--picture FILE]
+    python -m benchmarks.soak [--jobs 50000] [--runs 2000] [--calls 0] [--requests 0] [--rounds 15]
 
-Each round runs its share of the batch jobs, the Python runs, the calls of a kept worker and the requests to an
-endpoint; the worker and the endpoint end with the round. It collects garbage, and then samples the idle cluster: the
-number of processes of each kind, the largest private memory, descriptors and threads among those processes, the tasks'
-cgroups and mounts, and the bytes and files of each directory, Ray's included. History, the upload cache and orch's logs
-get small limits, so that they are full after one round. History is trimmed once a minute, so a round must take longer,
-or a sample has an extra round's logs.
+Each round runs its share of the batch jobs, the Python runs, the calls and the requests to an endpoint, side by side.
+One call in fifty waits for a kept worker by itself, and an executor takes the others together. The workers and the
+endpoint end with the round. It collects garbage, and then samples the idle cluster: the number of processes of each
+kind, the largest private memory, descriptors and threads among those processes, the tasks' cgroups and mounts, and the
+bytes and files of each directory, Ray's included. History, the upload cache and orch's logs get small limits, so that
+they are full after one round. History is trimmed once a minute, so a round must take longer, or a sample has an extra
+round's logs.
 
 A gauge is level if its median in the last third of the rounds exceeds its median in the middle third by no more than
 the tolerance. A steady leak moves the median as far as the peak, but a sample just before a compaction moves only the
@@ -18,7 +19,6 @@ the thread pools are full, so only its counts of processes, descriptors, cgroups
 from __future__ import annotations
 
 import argparse
-import json
 import os
 import re
 import signal
@@ -41,7 +41,6 @@ import orch
 from benchmarks import serving_program
 from benchmarks.clusters import NO_METADATA, TIMEOUT, poll
 from benchmarks.footprint import MIB, collect_garbage, role_of
-from benchmarks.picture import Curve, draw
 from benchmarks.support import argument_parser, job, note, progress, report
 from orch.config.settings.ray_settings import ray_variables
 from orch.node.processes import cgroups
@@ -51,10 +50,11 @@ from tests.support.ports import free_port
 from tests.support.ray_cluster import RayCluster
 
 HOST: Final = "a"
-IN_FLIGHT: Final = 50
-"""Jobs that are submitted together."""
+JOBS_IN_FLIGHT: Final = 32
 RUNS_IN_FLIGHT: Final = 4
 CALLS_IN_FLIGHT: Final = 16
+SINGLE_SHARE: Final = 50
+"""Every fiftieth call is submitted by itself."""
 FAILING_SHARE: Final = 10
 """Every tenth job fails."""
 RAY_TUNING: Final = ("enable_timeline", "event_stats", "enable_metrics_collection", "task_events_report_interval_ms")
@@ -131,7 +131,7 @@ def started_cluster(history_jobs: int) -> Iterator[Cluster]:
 def run_jobs(client: Client, numbers: range) -> None:
     """Run batch jobs that write a line and exit, and check their outcomes."""
 
-    def submit(number: int) -> None:
+    def run(number: int) -> None:
         spec = job(f"soak-{number}", kind="batch", command="/bin/sh")
         script = f"echo job {number}; exit {int(number % FAILING_SHARE == 0)}"
         group = spec["TaskGroups"][0]
@@ -142,21 +142,20 @@ def run_jobs(client: Client, numbers: range) -> None:
         task["Config"]["args"] = ["-c", script]
         task["Resources"] = {"CPU": 10, "MemoryMB": 16}
         task["LogConfig"] = {"MaxFiles": 1, "MaxFileSizeMB": 1}
-        client.put("/v1/jobs", {"Job": spec})
+        index = client.put("/v1/jobs", {"Job": spec}).data["JobModifyIndex"]
+        deadline = time.monotonic() + TIMEOUT
+        status = "pending"
+        while status in ("pending", "running"):
+            assert time.monotonic() < deadline, f"job {number} has not finished after {TIMEOUT:g} s"
+            allocs, meta = client.get(f"/v1/job/soak-{number}/allocations", index=index, wait="10s")
+            index = meta.index
+            status = allocs[0]["ClientStatus"] if allocs else status
+        assert status == ("complete" if number % FAILING_SHARE else "failed"), f"job {number} is {status}"
+        if number % 100 == 0:
+            progress(f"job {number:,}")
 
-    def wait_for(number: int) -> None:
-        path = f"/v1/job/soak-{number}"
-        poll(lambda: client.get(path).data["Status"] == "dead", f"job {number} to finish", interval=0.2)
-        statuses = [alloc["ClientStatus"] for alloc in client.get(f"{path}/allocations").data]
-        assert statuses == ["complete" if number % FAILING_SHARE else "failed"], f"job {number}: {statuses}"
-
-    with ThreadPoolExecutor(4) as pool:
-        for start in range(0, len(numbers), IN_FLIGHT):
-            batch = numbers[start : start + IN_FLIGHT]
-            list(pool.map(submit, batch))
-            for number in batch:
-                wait_for(number)
-            progress(f"job {batch[-1] + 1:,}")
+    with ThreadPoolExecutor(JOBS_IN_FLIGHT) as pool:
+        list(pool.map(run, numbers, buffersize=2 * JOBS_IN_FLIGHT))
 
 
 def run_functions(numbers: range) -> None:
@@ -175,19 +174,18 @@ def run_functions(numbers: range) -> None:
 
 
 def run_calls(numbers: range) -> None:
-    """Call a function whose worker is kept."""
+    """Call a function whose worker is kept, and the same function through an executor."""
 
-    @orch.function(cpus=0.1, memory="128MiB", keep_warm="2s")
     def double(number: int) -> int:
         return 2 * number
 
-    def call(number: int) -> None:
-        assert double.submit(number).result(timeout=TIMEOUT) == 2 * number
-        if number % 100 == 0:
-            progress(f"call {number:,}")
-
+    kept = orch.function(double, cpus=0.1, memory="128MiB", keep_warm="2s")
+    singles = len(numbers) // SINGLE_SHARE
     with ThreadPoolExecutor(CALLS_IN_FLIGHT) as pool:
-        list(pool.map(call, numbers, buffersize=CALLS_IN_FLIGHT))
+        results = list(pool.map(lambda number: kept.submit(number).result(timeout=TIMEOUT), numbers[:singles]))
+    with orch.Executor(2, cpus=0.1, memory="128MiB") as executor:
+        results += executor.map(double, numbers[singles:], buffersize=5000)
+    assert results == [2 * number for number in numbers]
 
 
 def send_requests(numbers: range) -> None:
@@ -202,11 +200,9 @@ def send_requests(numbers: range) -> None:
         )  # fmt: skip
     url, headers = urlsplit(endpoint.url), {"Authorization": f"Bearer {endpoint.create_token(f'from-{numbers[0]}')}"}
     with closing(HTTPConnection(url.netloc, timeout=TIMEOUT)) as connection:
-        for number in numbers:
+        for _ in numbers:
             connection.request("GET", url.path or "/", headers=headers)
             assert connection.getresponse().read() == serving_program.BODY
-            if number % 1000 == 0:
-                progress(f"request {number:,}")
     endpoint.job.stop()
 
 
@@ -274,11 +270,16 @@ def soak(wanted: argparse.Namespace) -> Iterator[Sample]:
         orch.connect(cluster.client.address)
         began = time.monotonic()
         for done in range(1, rounds + 1):
-            run_jobs(cluster.client, share(wanted.jobs, done))
-            run_functions(share(wanted.runs, done))
-            run_calls(share(wanted.calls, done))
-            send_requests(share(wanted.requests, done))
-            poll(lambda: is_idle(cluster.client), "the worker and the endpoint to end", interval=0.5)
+            with ThreadPoolExecutor() as pool:
+                loads = (
+                    pool.submit(run_jobs, cluster.client, share(wanted.jobs, done)),
+                    pool.submit(run_functions, share(wanted.runs, done)),
+                    pool.submit(run_calls, share(wanted.calls, done)),
+                    pool.submit(send_requests, share(wanted.requests, done)),
+                )
+            for load in loads:
+                load.result()
+            poll(lambda: is_idle(cluster.client), "the workers and the endpoint to end", interval=0.5)
             alloc_ids |= {alloc["ID"] for alloc in cluster.client.get("/v1/allocations").data}
             collect_garbage(cluster.client)
             poll(lambda: is_node_empty(cluster), "the node to remove the collected allocations", interval=0.5)
@@ -294,13 +295,14 @@ def _total(sample: Sample, kind: str) -> float:
     return sum(value for gauge, value in sample.items() if gauge.kind == kind)
 
 
-def curves(samples: list[Sample]) -> Iterator[Curve]:
-    """By round: the disk, and the memory and the descriptors of each kind of process."""
-    yield Curve("disk, MiB", [(done, _total(sample, "disk")) for done, sample in enumerate(samples, 1)])
-    for gauge in sorted(set().union(*samples)):
-        if gauge.kind in ("memory", "descriptors"):
-            title = f"{gauge.kind} of {gauge.subject}{', MiB' if gauge.kind == 'memory' else ''}"
-            yield Curve(title, [(done, sample[gauge]) for done, sample in enumerate(samples, 1)])
+def report_round(sample: Sample, percent: float) -> None:
+    """Print the gauges after this share of the load."""
+    for gauge, value in sorted(sample.items()):
+        report(f"soak.{gauge.kind}", value, _unit(gauge), of=gauge.subject, percent=round(percent, 1))
+
+
+def _unit(gauge: Gauge) -> str:
+    return "MiB" if gauge.kind in ("memory", "disk") else gauge.kind
 
 
 def judge(samples: list[Sample]) -> list[str]:
@@ -316,7 +318,7 @@ def judge(samples: list[Sample]) -> list[str]:
         if gauge == Gauge("processes", "supervisors"):  # the idle pool and the zygote
             tolerance = MAX_SPARE + 1 - before
         is_level = after - before <= tolerance
-        unit = "MiB" if gauge.kind in ("memory", "disk") else gauge.kind
+        unit = _unit(gauge)
         verdict = "level" if is_level else "grows"
         sizes = {"median": round(after), "peak": round(max(sample[gauge] for sample in samples))}
         report(f"soak.{gauge.kind}.growth", after - before, unit, of=gauge.subject, **sizes, verdict=verdict)
@@ -328,19 +330,13 @@ def judge(samples: list[Sample]) -> list[str]:
 def main() -> None:
     """Run the rounds, and print the verdict."""
     parser = argument_parser(__doc__, jobs=50_000, runs=2_000, calls=0, requests=0, rounds=15)
-    parser.add_argument("--picture", type=Path, help="an SVG file for the gauges' curves")
-    parser.add_argument("--samples", type=Path, default=Path(os.devnull), help="a file for every round's gauges")
     options = parser.parse_args()
     if options.rounds < 3:
         parser.error("--rounds must be at least 3")
     samples = []
-    with options.samples.open("w") as output:
-        for sample in soak(options):
-            samples.append(sample)
-            values = {f"{gauge.kind} {gauge.subject}": round(value, 1) for gauge, value in sample.items()}
-            print(json.dumps(values), file=output, flush=True)
-    if options.picture:
-        draw(options.picture, "orch under a long load", list(curves(samples)), "round {:.0f}")
+    for sample in soak(options):
+        samples.append(sample)
+        report_round(sample, 100 * len(samples) / options.rounds)
     growing, gauges = judge(samples), len(set().union(*samples))
     sizes = {name: getattr(options, name) for name in ("jobs", "runs", "calls", "requests", "rounds")}
     report("soak.level", 100 * (1 - len(growing) / gauges), "%", gauges=gauges, **sizes)

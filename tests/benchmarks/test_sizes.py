@@ -9,14 +9,18 @@ from benchmarks.hosts.raylets_wire import LARGEST_FRAME, Responder
 from benchmarks.support import report
 
 
-def test_a_bar_is_above_one_if_its_last_figure_beats_the_target(capsys):
-    report("shared.ledger.cpu.gcs", 4, "cores", hosts=3000)
+def test_a_curve_has_each_figure_at_its_share_of_the_full_size(capsys):
     report("shared.ledger.cpu.gcs", 0.5, "cores", hosts=2000)
+    report("shared.ledger.cpu.gcs", 0.25, "cores", hosts=500)
     report("shared.ledger.cpu.server", 0.1, "cores", hosts=2000)
-    report("placements", 500, "1/s", regions=4, nodes_each=1000)
-    assert sizes.bars(["a note", *capsys.readouterr().out.splitlines()]) == [
-        ("Ray's head, 2,000 hosts with the ledger", 2, "0.50 cores; target 1"),
-        ("placements, 4 regions of 1,000 nodes", 0.25, "500 1/s; target 2,000"),
+    report("placements", 500, "1/s", regions=4, nodes_each=3250)
+    report("soak.disk", 3, "MiB", of="data/node-a", percent=50)
+    report("soak.disk", 4, "MiB", of="data/server-1", percent=50)
+    report("soak.disk.growth", 1, "MiB", of="data/server-1")
+    assert sizes.curves(["a note", *capsys.readouterr().out.splitlines()]) == [
+        ("Ray's head, % of a core", [(25, 25), (100, 50)], "2,000 hosts with the ledger"),
+        ("placements a second", [(10, 500)], "4 regions of 32,500 fake nodes"),
+        ("the long load: disk, MiB", [(50, 7)], "orch"),
     ]
 
 
