@@ -25,6 +25,8 @@ from tests.support.wait import wait_until
 
 NAMES: Final = ("eu", "us", "asia", "africa")
 """The first is the authoritative region."""
+BURSTS: Final = 3
+"""The first burst may share the cores with the last region's start."""
 TOKEN: Final = {"Type": "client", "Policies": ["none"], "Global": True}
 FAKE_ONLY: Final = [{"LTarget": "${attr.rack}", "Operand": "is_set"}]
 
@@ -89,27 +91,31 @@ def forwarding(eu: Client, us: Client, samples: int) -> None:
 
 
 def placement(clients: Mapping[str, Client], wanted: argparse.Namespace) -> None:
-    """Submit jobs for all regions to `eu`, and wait until all allocations are placed."""
+    """Submit bursts of jobs for all regions to `eu`. A burst ends when all its allocations are placed."""
     placed = {region: Placed(client) for region, client in clients.items()}
     eu, regions = clients["eu"], len(clients)
+    jobs = regions * wanted.jobs
 
     def submit(number: int) -> tuple[str, str]:
         region = NAMES[number % regions]
         document = job(f"job-{number}", count=wanted.count, Constraints=FAKE_ONLY)
         return region, eu.put("/v1/jobs", {"Job": document}, region=region).data["EvalID"]
 
-    began = time.monotonic()
-    with ThreadPoolExecutor(CLIENTS) as workers:
-        evals = list(workers.map(submit, range(regions * wanted.jobs)))
-    for region, listener in placed.items():
-        listener.wait({eval_id for name, eval_id in evals if name == region})
-    seconds = max(placed[region].at[eval_id] for region, eval_id in evals) - began
-    summaries = [
-        one["JobSummary"]["Summary"]["g"] for client in clients.values() for one in client.get("/v1/jobs").data
-    ]
+    def burst(first: int) -> float:
+        began = time.monotonic()
+        with ThreadPoolExecutor(CLIENTS) as workers:
+            evals = list(workers.map(submit, range(first, first + jobs)))
+        for region, listener in placed.items():
+            listener.wait({eval_id for name, eval_id in evals if name == region})
+        return jobs * wanted.count / (max(placed[region].at[eval_id] for region, eval_id in evals) - began)
+
+    rates = [burst(number * jobs) for number in range(BURSTS)]
+    listed = (one for client in clients.values() for one in client.get("/v1/jobs", prefix="job-").data)
+    summaries = [one["JobSummary"]["Summary"]["g"] for one in listed]
     total = sum(one["Starting"] + one["Running"] for one in summaries)
-    assert total == regions * wanted.jobs * wanted.count, f"only {total} allocations were placed: use more nodes"
-    report("placements", total / seconds, "1/s", regions=regions, nodes_each=wanted.nodes, allocations=total)
+    assert total == BURSTS * jobs * wanted.count, f"only {total} allocations were placed: use more nodes"
+    config = {"regions": regions, "nodes_each": wanted.nodes, "allocations": total, "each": list(map(round, rates))}
+    report("placements", statistics.median(rates), "1/s", **config)
 
 
 def multiregion(clients: Mapping[str, Client], count: int) -> None:
@@ -132,7 +138,7 @@ def main() -> None:
     parser.add_argument("--regions", type=int, default=2, choices=range(2, len(NAMES) + 1))
     add_only(parser, ("forwarding", "replication", "placement", "multiregion"))
     parser.add_argument("--nodes", type=int, default=10_000, help="fake nodes in each region")
-    parser.add_argument("--jobs", type=int, default=200, help="jobs in each region")
+    parser.add_argument("--jobs", type=int, default=200, help="jobs of a burst in each region")
     parser.add_argument("--count", type=int, default=50, help="allocations of each job")
     parser.add_argument("--samples", type=int, default=500, help="forwarded requests; a tenth as many token changes")
     wanted = parser.parse_args()
