@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+import os
 import time
 from collections.abc import Callable
 from typing import Final
@@ -18,16 +20,21 @@ from orch.model.encoding.codec import pack
 FAKE_NODES_PER_ACTOR: Final = 5_000
 
 
+def actors_for(nodes: int, *, cores: int) -> int:
+    """How many actors share the fake nodes. More actors than cores only add their idle work and smaller batches."""
+    return min(math.ceil(nodes / FAKE_NODES_PER_ACTOR), cores)
+
+
 def start_fake_nodes(
     nodes: FakeNodeSettings, *, agents: int = 0, progress: Callable[[str], None] = log.info
 ) -> tuple[str, ...]:
     """Add fake nodes and wait until all have registered. Returns the names of their actors.
 
-    The nodes are divided among `agents` actors (0: one per 5000 nodes), which are spread over the Ray hosts.
+    The nodes are divided among `agents` actors (0: as `actors_for` says), which are spread over the Ray hosts.
     `nodes.actor` is the prefix of the actors' names.
     """
     hosts = [host for host in supervisor.hosts() if ("orch/enabled", "false") not in host.labels]
-    agents = agents or -(-nodes.size // FAKE_NODES_PER_ACTOR)
+    agents = agents or actors_for(nodes.size, cores=len(hosts) * (os.process_cpu_count() or 1))
     names, first = [], nodes.first
     for number in range(agents):
         size = nodes.size // agents + (number < nodes.size % agents)
