@@ -26,7 +26,6 @@ from tests.support.wait import wait_until
 NAMES: Final = ("eu", "us", "asia", "africa")
 """The first is the authoritative region."""
 BURSTS: Final = 3
-"""The first burst may share the cores with the last region's start."""
 TOKEN: Final = {"Type": "client", "Policies": ["none"], "Global": True}
 FAKE_ONLY: Final = [{"LTarget": "${attr.rack}", "Operand": "is_set"}]
 
@@ -49,6 +48,12 @@ def await_token(client: Client, secret: str, *, is_valid: bool) -> None:
             return False
 
     wait_until(lambda: is_accepted() == is_valid, "the token to replicate", TIMEOUT, interval=0.002)
+
+
+def await_scheduler(client: Client) -> None:
+    """Wait until a job is placed. A scheduler lags while tens of thousands of nodes register on the same cores."""
+    placed = Placed(client)
+    placed.wait({client.put("/v1/jobs", {"Job": job("first", Constraints=FAKE_ONLY)}).data["EvalID"]})
 
 
 def replication(eu: Client, us: Client, tokens: int, samples: int) -> None:
@@ -136,7 +141,7 @@ def main() -> None:
     """Start and join the regions, measure, and stop them."""
     parser = argument_parser(__doc__, tokens=10_000)
     parser.add_argument("--regions", type=int, default=2, choices=range(2, len(NAMES) + 1))
-    add_only(parser, ("forwarding", "replication", "placement", "multiregion"))
+    add_only(parser, ("forwarding", "replication", "multiregion", "placement"))
     parser.add_argument("--nodes", type=int, default=10_000, help="fake nodes in each region")
     parser.add_argument("--jobs", type=int, default=200, help="jobs of a burst in each region")
     parser.add_argument("--count", type=int, default=50, help="allocations of each job")
@@ -152,14 +157,16 @@ def main() -> None:
             joined = eu.put("/v1/agent/join", {"PeerToken": Client(address).current_token()}, address=address).data
             assert joined["num_joined"], joined["error"]
             await_token(clients[region], token, is_valid=True)
+        for client in clients.values():
+            await_scheduler(client)
         if "forwarding" in wanted.only:
             forwarding(eu, us, wanted.samples)
         if "replication" in wanted.only:
             replication(eu, us, wanted.tokens, max(wanted.samples // 10, 1))
-        if "placement" in wanted.only:
-            placement(clients, wanted)
         if "multiregion" in wanted.only:
             multiregion(clients, wanted.count)
+        if "placement" in wanted.only:
+            placement(clients, wanted)
 
 
 if __name__ == "__main__":
