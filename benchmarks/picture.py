@@ -12,8 +12,12 @@ from typing import Final, NamedTuple
 WIDTH: Final = 860
 HEIGHT: Final = 190
 MARGIN: Final = 64
-COLOURS: Final = ("#0b62a4", "#c2570c", "#2f7d32")
-LEGEND_WIDTH: Final = 90
+COLOURS: Final = (
+    *("#0b62a4", "#c2570c", "#2f7d32", "#7b3fa0", "#c2185b", "#00838f"),
+    *("#795548", "#9e8a00", "#000", "#e5484d", "#6e7bd9", "#777"),
+)
+LEGEND_COLUMNS: Final = 4
+LEGEND_PITCH: Final = 16
 BAR_PITCH: Final = 28
 TITLE_WIDTH: Final = 310
 LABEL_WIDTH: Final = 280
@@ -41,9 +45,12 @@ def draw(path: Path, heading: str, curves: Sequence[Curve], x_format: str = "{:.
     by_title: dict[str, list[Curve]] = {}
     for curve in curves:
         by_title.setdefault(curve.title, []).append(curve)
-    height = 40 + len(by_title) * HEIGHT
-    panels = "".join(_panel(own, 40 + number * HEIGHT, end, x_format) for number, own in enumerate(by_title.values()))
-    _write(path, heading, height, panels)
+    top, panels = 40, []
+    for own in by_title.values():
+        panels.append(_panel(own, top, end, x_format))
+        labels = sum(bool(curve.label) for curve in own)
+        top += HEIGHT + math.ceil(labels / LEGEND_COLUMNS) * LEGEND_PITCH
+    _write(path, heading, top, "".join(panels))
 
 
 def draw_ratios(path: Path, heading: str, bars: Sequence[Bar]) -> None:
@@ -103,8 +110,11 @@ def _panel(curves: Sequence[Curve], top: int, end: float, x_format: str) -> str:
         places = [place(x, y) for x, y in curve.points]
         parts.append(f'<polyline points="{" ".join(places)}" fill="none" stroke="{colour}" stroke-width="1.6"/>')
         if curve.label:
-            left = right - (len(curves) - number) * LEGEND_WIDTH
-            parts.append(f'<text x="{left}" y="{top + 12}" fill="{colour}">{escape(curve.label)}</text>')
+            row, column = divmod(number, LEGEND_COLUMNS)
+            left = MARGIN + column * (right - MARGIN) // LEGEND_COLUMNS
+            parts.append(
+                f'<text x="{left}" y="{bottom + 36 + row * LEGEND_PITCH}" fill="{colour}">{escape(curve.label)}</text>'
+            )
             dots = "".join(f"M{point}h0" for point in places)
             parts.append(f'<path d="{dots}" stroke="{colour}" stroke-width="6" stroke-linecap="round"/>')
     return "".join(parts)
