@@ -7,6 +7,7 @@ Simulated: all other hosts, as in `raylets.py`. Their node agents have no actor 
 Both cases measure a cluster that has settled: the GCS does not send each host the other hosts' first reports.
 
 `shared-plain` has no ledger and is idle. The GCS opens two connections to each host, which the file limit must allow.
+Above 2,000 hosts, the GCS asks for the hosts' load at the longer period that `orch doctor` names.
 
 In `shared-ledger` each host has eight GPUs in eight equal allocations. The hosts together replace `STARTS_PER_SECOND`
 allocations, each after a gap in which a small cluster would return the card to Ray. Each host has a real `Keeper`,
@@ -92,7 +93,7 @@ def measure_plain(wanted: argparse.Namespace) -> None:
 
 async def without_ledger(rig: Rig, hosts: int, seconds: int) -> None:
     """One run of `shared-plain`."""
-    await rig.start_shared(has_ledger=False)
+    await rig.start_shared(hosts, has_ledger=False)
     fleet = HollowFleet(Script(rig.start_calls), hosts)
     for host in await fleet.start(hosts, rig.address):
         host.unreported.clear()
@@ -103,7 +104,7 @@ async def without_ledger(rig: Rig, hosts: int, seconds: int) -> None:
 
 async def with_ledger(rig: Rig, hosts: int, seconds: int) -> None:
     """One run of `shared-ledger`. Hosts register and fill up a few at a time, and only then all listen."""
-    await rig.start_shared(has_ledger=True)
+    await rig.start_shared(hosts, has_ledger=True)
     cluster.connect(rig.address)
     vars(keeper)["TICK"] = VERIFY_PERIOD
     fleet = HollowFleet(Script(rig.start_calls), hosts, {"CPU": CORES, "GPU": GPUS, "memory": MEMORY_MB * MIB})

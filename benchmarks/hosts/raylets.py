@@ -24,10 +24,11 @@ from benchmarks.hosts.raylets_rig import CYCLE_SECONDS, SETTLE_SECONDS, Rig, run
 from benchmarks.hosts.raylets_script import Script
 from benchmarks.hosts.raylets_trace import POLL, Call, Recorder
 from benchmarks.hosts.usage import Meter
-from benchmarks.support import note, report
+from benchmarks.support import note, report, spread
 
 HOSTS: Final = (1000, 3000, 10_000)
 TOLERANCE: Final = 0.1
+PROBE_PAUSE: Final = 0.1
 LATE_HOSTS: Final = 20
 """These hosts join during the calibration, so that both compared hosts get announcements."""
 
@@ -69,14 +70,25 @@ async def measure(rig: Rig, fleet: HollowFleet, name: str, seconds: int, **confi
     """Print the usage of the real processes and the hollow hosts' traffic. Fails if the GCS has lost a host."""
     hosts, before = len(fleet.hosts), fleet.counts.copy()
     meter = Meter(rig.processes())
-    await asyncio.sleep(seconds)
+    responses = await _time_responses(rig, fleet, seconds)
     config |= {"hosts": hosts, "seconds": seconds, "connections": len(fleet.channels)}
     meter.report(name, **config)
+    spread(f"{name}.response", responses, hosts=hosts)
     for what, count in sorted((fleet.counts - before).items()):
         report(f"{name}.rate.{what}", count / seconds, "1/s", **config)
     fleet.check()
     alive = await fleet.count_alive(rig.address)
     assert alive == hosts, f"the GCS has declared {hosts - alive} hollow hosts dead"
+
+
+async def _time_responses(rig: Rig, fleet: HollowFleet, seconds: int) -> list[float]:
+    """How long the GCS's main thread takes to respond to a small call, including the hollow hosts' own delay."""
+    responses, end = [], time.monotonic() + seconds
+    while (began := time.monotonic()) < end:
+        await fleet.count_alive(rig.address, first=1)
+        responses.append(time.monotonic() - began)
+        await asyncio.sleep(PROBE_PAUSE)
+    return responses
 
 
 async def calibrate_dedicated(rig: Rig, _: int, seconds: int) -> None:
@@ -87,7 +99,7 @@ async def calibrate_dedicated(rig: Rig, _: int, seconds: int) -> None:
 
 async def calibrate_shared(rig: Rig, _: int, seconds: int) -> None:
     """Compare with a host of `ray start`."""
-    await rig.start_shared(has_ledger=False)
+    await rig.start_shared(LATE_HOSTS, has_ledger=False)
     await _calibrate(rig, "shared", seconds)
 
 

@@ -14,6 +14,7 @@ import struct
 import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from itertools import islice
 from typing import Any, Final, final
 
 import grpc
@@ -315,9 +316,9 @@ class HollowFleet:
         if self._background.error is not None:
             raise self._background.error
 
-    async def count_alive(self, gcs: str) -> int:
-        """How many hollow hosts the GCS holds to be alive."""
-        request = messages.CheckAliveRequest(node_ids=[host.node_id for host in self.hosts.values()])
+    async def count_alive(self, gcs: str, first: int | None = None) -> int:
+        """How many of the first hollow hosts, or of all, the GCS holds to be alive."""
+        request = messages.CheckAliveRequest(node_ids=[host.node_id for host in islice(self.hosts.values(), first)])
         call = self.common_channel(gcs).unary_unary("/ray.rpc.NodeInfoGcsService/CheckAlive")
         response = await call(request.SerializeToString(), metadata=self.script.metadata)
         return sum(messages.CheckAliveReply.FromString(response).raylet_alive)

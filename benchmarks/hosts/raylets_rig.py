@@ -27,7 +27,7 @@ from benchmarks.clusters import NO_METADATA, ORCH, poll
 from benchmarks.hosts.raylets_trace import Call, Recorder
 from benchmarks.support import note
 from orch.cluster.dev_ray.own_ray import RAY_ENVIRONMENT
-from orch.config.settings.ray_settings import ray_variables
+from orch.config.settings.ray_settings import LOAD_PERIOD, load_period_ms, ray_variables
 from orch.sdk.client.sync_client import Client
 from tests.support.owner import OWNER, RAY_TOKEN
 from tests.support.ray_cluster import RayCluster
@@ -116,13 +116,14 @@ class Rig:
             subprocess.Popen(command, env=environment, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
         return log
 
-    async def start_shared(self, *, has_ledger: bool) -> None:
-        """`ray start` and `orch up` on the head's host, and `ray start` on a second host."""
+    async def start_shared(self, hosts: int, *, has_ledger: bool) -> None:
+        """`ray start` and `orch up` on the head's host, and `ray start` on a second host, of `hosts` in all."""
         ray = RayCluster(self.directory, hosts=2)
         ray.host_address = HEAD_IP
         ray.port = RAY_PORT
         own = ("--num-cpus=2", '--resources={"orch_host_head": 1}', "--object-store-memory=80000000", "--no-monitor")
-        await asyncio.to_thread(ray.start_with, "head", (*own, f"--node-ip-address={HEAD_IP}"), {}, is_head=True)
+        period = {f"RAY_{LOAD_PERIOD}": str(load_period_ms(hosts))}
+        await asyncio.to_thread(ray.start_with, "head", (*own, f"--node-ip-address={HEAD_IP}"), period, is_head=True)
         flags = (f"-http-port={HTTP_PORT}", f"-http-host={HEAD_IP}", f"-data-dir={self.directory}/data", NO_METADATA)
         result = await asyncio.to_thread(ray.orch, "up", *flags, f"-option=ray.ledger={int(has_ledger)}")
         assert not result.returncode, result.stderr

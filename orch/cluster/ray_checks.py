@@ -13,14 +13,20 @@ from orch.cluster.changes import newest
 from orch.cluster.placement import is_autoscaled, is_spot
 from orch.common.rpc.host_resource import HOST_RESOURCE
 from orch.config.files.layers import OPTION, flag, under
-from orch.config.settings.ray_settings import LONG_LIMITS, SHORT_LIMITS
+from orch.config.settings.ray_settings import (
+    DEFAULT_LOAD_PERIOD_MS,
+    LOAD_PERIOD,
+    LONG_LIMITS,
+    SHORT_LIMITS,
+    load_period_ms,
+)
 from orch.model.options.node import RAY_LEDGER
 
 RECONNECT_SECONDS: Final = 600
 """The shortest time for which orch should outlive Ray's head."""
-MAX_LEDGER_HOSTS: Final = 300
-MAX_SHARED_HOSTS: Final = 2000
-"""The sizes above which a shared Ray gets a warning, with the ledger and without. Neither is a confirmed capacity."""
+MAX_LEDGER_HOSTS: Final = 2000
+MAX_SHARED_HOSTS: Final = 10_000
+"""The largest shared Ray that `benchmarks.sizes` measures, with the ledger and without. A larger one gets a warning."""
 _DEFAULT_RECONNECT: Final = "60"
 _SHOWN_HOSTS: Final = 5
 
@@ -173,6 +179,13 @@ def check_size(reports: Mapping[Host, Report], hosts: int) -> Iterator[RayCheck]
             f"if Ray runs no work of yours on orch's nodes, {first}run `orch up -option {RAY_LEDGER.name}=false`; "
             f"or {dedicate}",
         )
+    for head in (report.ray for report in reports.values() if "head" in report.ray):
+        given = _number(head.get(LOAD_PERIOD, "")) or DEFAULT_LOAD_PERIOD_MS
+        if (needed := load_period_ms(hosts, given)) != given:
+            yield RayCheck(
+                f"Ray's head asks each of its {hosts} hosts for its load every {given} ms, which may overload the head",
+                f"restart Ray with RAY_{LOAD_PERIOD}={needed} on the head's host",
+            )
 
 
 def _hosts_with(settings: Mapping[Host, Mapping[str, str]], is_wrong: Callable[[Mapping[str, str]], object]) -> str:

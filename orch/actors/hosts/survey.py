@@ -19,7 +19,7 @@ from orch.config.files import Layer, Setting, host_paths, load
 from orch.config.files.labels import from_labels
 from orch.config.files.layers import ACL, SERVER_OPTION, TLS, flag, is_agent_only
 from orch.config.files.loader import HOST_VARIABLE
-from orch.config.settings.ray_settings import SHORT_LIMITS
+from orch.config.settings.ray_settings import LOAD_PERIOD, SHORT_LIMITS
 from orch.config.settings.records import DEFAULT_DATA_DIR
 from orch.config.settings.stored import StoredSettings, read_settings, remembered_data_dir
 from orch.model.encoding.codec import pack, unpack
@@ -35,6 +35,7 @@ _RAY_SETTINGS: Final = (
     "gcs_rpc_server_reconnect_timeout_s",
     "memory_monitor_refresh_ms",
     "worker_oom_score_adjustment",
+    LOAD_PERIOD,
     *SHORT_LIMITS,
 )
 

@@ -34,8 +34,12 @@ LONG_LIMITS: Final[Mapping[str, int]] = {
     "grpc_client_keepalive_time_ms": GRPC_INFINITE,
 }
 """With any finite keepalive time, gRPC closes a connection whose flow-control ping stays unanswered for a minute."""
+LOAD_PERIOD: Final = "gcs_pull_resource_loads_period_milliseconds"
+"""How often the head asks every raylet which work waits there. Only the autoscaler and the ledger read the result."""
+DEFAULT_LOAD_PERIOD_MS: Final = 1000
+MAX_LOAD_CALLS_PER_SECOND: Final = 2000
 QUIET: Final[Mapping[str, str]] = {
-    "RAY_gcs_pull_resource_loads_period_milliseconds": "3600000",  # only the autoscaler reads the raylets' load
+    f"RAY_{LOAD_PERIOD}": "3600000",
     "RAY_health_check_period_ms": "60000",  # a returning host unregisters its earlier raylet itself
     "RAY_grpc_keepalive_time_ms": "300000",
     "RAY_gcs_resource_broadcast_max_batch_size": "512",
@@ -45,6 +49,11 @@ QUIET: Final[Mapping[str, str]] = {
 SILENT: Final[Mapping[str, str]] = {"RAY_raylet_report_resources_period_milliseconds": "0"}
 """On dedicated client hosts: the raylet never publishes its resources, which the head would send to every raylet.
 Only a process on that host can then start an actor there. A task that is pinned to the raylet's ID still runs."""
+
+
+def load_period_ms(hosts: int, given: int = DEFAULT_LOAD_PERIOD_MS) -> int:
+    """The given period if the head can afford it with this many shared hosts, or else a millisecond for each host."""
+    return given if hosts * 1000 <= MAX_LOAD_CALLS_PER_SECOND * given else hosts
 
 
 def health_checks(text: str) -> str:

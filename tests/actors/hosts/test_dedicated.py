@@ -22,7 +22,7 @@ from orch.cluster.orders import errors_of
 from orch.cluster.planning import _check_dedicated_options
 from orch.cluster.ray_checks import check_size
 from orch.config.files import Setting
-from orch.config.settings.ray_settings import QUIET, SILENT
+from orch.config.settings.ray_settings import LOAD_PERIOD, QUIET, SILENT
 from orch.config.settings.stored import StoredSettings
 from orch.model.errors import DriverError, UserError
 from orch.model.nodes.node import AGENT_ATTRIBUTE
@@ -141,13 +141,29 @@ def findings(hosts, stored=None, own=None, **labels):
 
 
 def test_the_doctor_says_when_a_cluster_has_outgrown_its_mode():
-    assert findings(300) == findings(2000, stored="false") == findings(2000, own="0") == []
-    (ledger,) = findings(301)
-    assert "over 300" in ledger.text and "`orch up -option ray.ledger=false`" in ledger.fix
-    (own,) = findings(301, stored="false", own="1")
+    assert findings(2000) == findings(10_000, stored="false") == findings(10_000, own="0") == []
+    (ledger,) = findings(2001)
+    assert "over 2000" in ledger.text and "`orch up -option ray.ledger=false`" in ledger.fix
+    (own,) = findings(2001, stored="false", own="1")
     assert "remove ray.ledger from the hosts' files, such as /etc/orch/a.hcl:2" in own.fix
     for stored in (None, "false"):
-        (shared,) = findings(2001, stored=stored)
-        assert "over 2000" in shared.text and "dedicated = true" in shared.fix and "ray.ledger" not in shared.fix
-    (passed,) = findings(10_000, dedicated="true")
+        (shared,) = findings(10_001, stored=stored)
+        assert "over 10000" in shared.text and "dedicated = true" in shared.fix and "ray.ledger" not in shared.fix
+    (passed,) = findings(20_000, dedicated="true")
     assert not passed.fix
+
+
+@pytest.mark.parametrize(
+    ("hosts", "ray", "needed"),
+    [
+        (2000, {"head": "1"}, []),
+        (2001, {"head": "1"}, [2001]),
+        (10_000, {"head": "1", LOAD_PERIOD: "5000"}, []),
+        (10_000, {"head": "1", LOAD_PERIOD: "4999"}, [10_000]),
+        (10_000, {}, []),
+    ],
+)
+def test_the_doctor_names_a_period_at_which_the_head_can_ask_all_hosts_for_their_load(hosts, ray, needed):
+    layer = {LEDGER: Setting(value="0", source="/etc/orch/a.hcl:2")}
+    fixes = [check.fix for check in check_size({host("a"): Report(layer=layer, ray=ray)}, hosts)]
+    assert fixes == [f"restart Ray with RAY_{LOAD_PERIOD}={period} on the head's host" for period in needed]
