@@ -24,8 +24,9 @@ exec sessions are passed through unchanged. Documents and values (`-t`, `var get
 when piped, and escaped on a terminal."""
 SHARED_FROM = 6
 """An option is described under "Shared options" if this many commands have it with the same help."""
-LIKE_RUN = ("serve", "shell")
-"""These commands take many options of `run`."""
+ALIKE_FROM = 3
+"""A command refers to `MAIN_COMMAND`, or to an earlier command, that describes this many of its options."""
+MAIN_COMMAND = "run"
 
 Row = tuple[str, str]
 """An option's spelling and its help."""
@@ -45,15 +46,13 @@ def _sections() -> Iterator[str]:
     shared = _shared_rows(name for name in names if not tree.is_group(name))
     yield "## Shared options\n\nA command takes these options if its section lists them."
     yield _options(shared)
+    references = _references([name for name in names if not tree.is_group(name)], shared)
     for name in names:
         yield f"{'###' if ' ' in name else '##'} {name}"
         if tree.is_group(name):
             yield f"{_text(tree.COMMANDS[name].line)}."
         else:
-            described = {"[Shared options](#shared-options)": shared}
-            if name in LIKE_RUN:
-                described = {f"As for {_link('run')}": _rows("run")} | described
-            yield from _command(name, described)
+            yield from _command(name, {**references[name], "[Shared options](#shared-options)": shared})
     yield "## Aliases"
     aliases = sorted((alias, name) for alias, name in tree.ALIASES.items() if name in names)
     yield _table(("Alias", "Command"), ((f"`{alias}`", _link(name)) for alias, name in aliases))
@@ -80,6 +79,26 @@ def _shared_rows(names: Iterable[str]) -> list[Row]:
         if count >= SHARED_FROM:
             shared.setdefault(spelling, text)
     return sorted(shared.items())
+
+
+def _references(names: Iterable[str], shared: Collection[Row]) -> dict[str, dict[str, set[Row]]]:
+    """For each command, the options that other commands' sections describe, by the words that refer to each section."""
+    own_rows: dict[str, set[Row]] = {}
+    references: dict[str, dict[str, set[Row]]] = {}
+    for name in dict.fromkeys((MAIN_COMMAND, *names)):
+        rows = set(_rows(name)).difference(shared)
+        references[name] = {}
+        while alike := _most_alike(rows, own_rows):
+            references[name][f"As for {_link(alike)}"] = rows & own_rows[alike]
+            rows -= own_rows[alike]
+        own_rows[name] = rows
+    return references
+
+
+def _most_alike(rows: set[Row], own_rows: Mapping[str, set[Row]]) -> str:
+    """The command whose section describes most of these options, or nothing if it describes too few."""
+    best = max(own_rows, key=lambda name: len(rows & own_rows[name]), default="")
+    return best if best and len(rows & own_rows[best]) >= ALIKE_FROM else ""
 
 
 def _command(name: str, described: Mapping[str, Collection[Row]]) -> Iterator[str]:
