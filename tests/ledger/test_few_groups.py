@@ -169,3 +169,32 @@ def test_a_job_that_keeps_running_or_waiting_removes_no_group(claim: Claim) -> N
     before = host.removed
     host.run(120)
     assert host.removed == before
+
+
+def after_a_large_job() -> Host:
+    """A host of a large cluster, with an unused group of 18 of its 35 CPUs."""
+    host = Host()
+    host.ledger.hosts = 100
+    host.submit("large", Claim(18_000))
+    host.run(1)
+    host.stop("large")
+    assert (host.free(CPU), count(host, CPU)) == (17, 1)
+    return host
+
+
+def test_a_small_job_leaves_the_large_group_that_it_has_inherited() -> None:
+    host = after_a_large_job()
+    host.submit("small", Claim(1_000))
+    host.run(10)
+    assert host.take("actors", CPU, host.free(CPU), host.work)
+    host.ledger.demanded = {CPU}
+    host.run(10)
+    assert (list(host.running), host.free(CPU)) == (["small"], 18)
+
+
+@pytest.mark.parametrize(("rays_cpus", "free"), [(17, 18), (5, 30), (1, 16)])
+def test_an_unused_large_group_goes_back_once_ray_leaves_no_room_for_smaller_groups(rays_cpus: int, free: int) -> None:
+    host = after_a_large_job()
+    assert host.take("actors", CPU, rays_cpus, host.work)
+    host.run(10)
+    assert host.free(CPU) == free

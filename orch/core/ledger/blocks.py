@@ -67,23 +67,33 @@ class Blocks:
         """Whether an observation made after `since` shows that Ray's own work leaves too little for `used`."""
         return self.observed_at >= since and self.pool.need(used) > max(self._obtainable, self.held)
 
-    def plan(self, used: float, now: float, linger: float) -> None:
-        """Add and drop groups so that they suffice for `used`."""
+    def plan(self, used: float, now: float, linger: float, brief: float) -> None:
+        """Add and drop groups so that they suffice for `used`.
+
+        An unused group stays for `linger`. Allocations stay on groups that are too large for at most `brief`, because
+        those groups cannot go back once Ray's own work has taken the room for their replacements.
+        """
         need, granted = self.pool.need(used), self._granted()
         best = self._with_blocks(self._large_groups(need), need, granted)
         in_use = self._cover(need, granted, best)
         is_covered = self._amount(in_use) >= need
         if self._amount(best | granted) > max(self._obtainable, self.held):
             needed = self._with_blocks(in_use, need, granted)
-        elif is_covered and all(now - self.groups[number].needed_at < linger for number in in_use - best):
+        elif is_covered and all(now - self.groups[number].needed_at < brief for number in in_use - best):
             needed = best & granted  # a brief change of the need is not worth new groups
         else:
             needed = best
         for number in needed:
             self.groups.setdefault(number, Group()).needed_at = now
         for number in self.groups.keys() - needed - in_use:
-            if number not in granted or now - self.groups[number].needed_at >= linger:
+            kept_for = linger if self._is_replaceable(number) else brief
+            if number not in granted or now - self.groups[number].needed_at >= kept_for:
                 del self.groups[number]
+
+    def _is_replaceable(self, number: int) -> bool:
+        """Whether Ray's own work leaves room for the groups of a smaller allocation that would inherit this group."""
+        smaller = self._sizes[number] - self.pool.blocks[0]
+        return self.is_ray_idle or smaller <= max(self._obtainable - self.held, 0)
 
     def _large_groups(self, need: float) -> set[int]:
         """The large groups that the need fills, up to less than a block."""

@@ -172,10 +172,11 @@ class Ledger:
             return
         if linger is None:
             linger = keep_time(self._removals, self.hosts)
-        lingers = dict.fromkeys(self.demanded, min(linger, handover_time(self.hosts)))
+        brief = min(linger, handover_time(self.hosts))
+        lingers = dict.fromkeys(self.demanded, brief)
         before, used = self.groups(), self._used(claim for claim, _ in self._waiting.values())
         for name, blocks in self._blocks.items():
-            blocks.plan(used[name], now, lingers.get(name, linger))
+            blocks.plan(used[name], now, lingers.get(name, linger), brief)
         for name, cards in self._cards.items():
             wanted = self._to_hold(name, self._claims())
             wants_all = any(self._has_all_cards(name, claim) for claim in self._claims())
