@@ -251,8 +251,15 @@ def test_the_head_is_asked_about_a_granted_group_only_if_the_readings_lack_the_g
     fleet.wait(3 * keeper.VERIFY_PERIOD)
     assert host.polls == polls
     host.remove(slot)  # by another program
-    fleet.wait(keeper.VERIFY_PERIOD + 3)
+    fleet.wait(3)
     assert host.slots == {slot}
+
+
+@pytest.mark.parametrize(("is_untested", "shapes"), [(False, 0), (True, 4)])
+def test_an_untested_ray_counts_as_waiting_for_everything(monkeypatch, is_untested, shapes):
+    monkeypatch.setattr(groups, "is_untested", lambda: is_untested)
+    monkeypatch.setattr(ray_internals, "pending_requests", list)
+    assert len(groups.demanded()) == shapes
 
 
 def test_a_worker_parks_one_idle_timeout_after_its_last_use(make_fleet):

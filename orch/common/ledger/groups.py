@@ -9,6 +9,7 @@ from typing import Any, Final, final
 
 from orch.common.rpc import ray_internals
 from orch.common.rpc.host_resource import PIN
+from orch.common.rpc.ray_releases import is_untested
 from orch.core.ledger.layout import ACCELERATORS, ANCHOR, CPU, MEMORY, MIB, Slot, layout_of
 from orch.model.errors import SystemFailure
 from orch.model.nodes.node import Node
@@ -57,7 +58,7 @@ def node_record(node_id: str = "") -> Mapping[str, Any]:
 
 def demanded() -> list[Mapping[str, float]]:
     """The distinct sizes of the tasks, actors and bundles that wait in the cluster, except the nodes' own groups."""
-    requests = ray_internals.pending_requests()
+    requests = None if is_untested() else ray_internals.pending_requests()  # to miss any would starve Ray's work
     if requests is None:
         return [{name: 0} for name in (CPU, MEMORY, *ACCELERATORS)]
     others = (shape for group, shape in requests if group.startswith(DEMAND) or not group.startswith(PREFIX))

@@ -304,6 +304,12 @@ class Keeper:
         available = self._view.available if self._view and self._feed.is_current(time.monotonic()) else {}
         return available.get(self._groups.marker(slot), 0) > 0
 
+    def _has_lost_a_group(self, view: RayView) -> bool:
+        """Whether a new reading lacks one of the host's groups that the last reading had."""
+        before = self._view.available if self._view else {}
+        markers = map(self._groups.marker, self._in_ray)
+        return any(before.get(marker) and not view.available.get(marker) for marker in markers)
+
     def _observe(self, *, has_waiting: bool, has_ungranted: bool, unused: Mapping[str, float]) -> None:
         """Pass a new reading of Ray's resources to the core, and ask for the next reading."""
         pins = (name for name in self._groups.totals if name.startswith(PINS))
@@ -317,6 +323,9 @@ class Keeper:
         view = self._feed.take(wanted, time.monotonic())
         now = time.monotonic()
         if view is not None:
+            if self._has_lost_a_group(view):  # an allocation could otherwise start on a card that Ray has given away
+                self._verified_at = -inf
+                self._wake.set()
             self._view = view
             with self._lock:
                 self._core.hosts = self._feed.hosts
