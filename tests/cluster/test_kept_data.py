@@ -71,7 +71,7 @@ def test_the_owners_secret_stays_with_the_data_and_is_private(tmp_path: Path) ->
 
 @contextmanager
 def dev(home: Path, port: int, *flags: str) -> Iterator[Callable[..., str]]:
-    """Yields a function that runs a command against the cluster."""
+    """Yields a function that runs a command against the cluster, which ends as under `timeout`."""
     environment = {**os.environ, "HOME": str(home), "XDG_STATE_HOME": "", "ORCH_ADDR": f"http://127.0.0.1:{port}"}
     environment["DOCKER_HOST"] = f"unix://{home}/none"
     log, command = home / "log", [ORCH, "dev", f"-http-port={port}", *flags]
@@ -81,13 +81,18 @@ def dev(home: Path, port: int, *flags: str) -> Iterator[Callable[..., str]]:
         assert done.returncode == 0, done.stderr
         return done.stdout
 
-    with log.open("w") as output, subprocess.Popen(command, env=environment, stdout=output, stderr=output) as process:
+    with (
+        log.open("w") as output,
+        subprocess.Popen(command, env=environment, stdout=output, stderr=output, process_group=0) as process,
+    ):
         try:
             wait_until(lambda: "Ctrl-C" in log.read_text() or process.poll() is not None, "orch dev", 240)
             assert process.poll() is None, log.read_text()
             yield orch
         finally:
-            process.send_signal(signal.SIGINT)
+            if process.poll() is None:
+                os.killpg(process.pid, signal.SIGTERM)
+    assert process.returncode == 0, log.read_text()
 
 
 @pytest.mark.slow

@@ -69,4 +69,5 @@ def _start(socket_path: Path, modules: Sequence[str]) -> subprocess.Popen[bytes]
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
             pass_fds=[listener.fileno()],
+            process_group=0,  # as for Ray's daemons: see `ray_daemons.in_own_groups`
         )

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 from orch.actors.supervisor import USER_HOME
 from orch.cluster.dev_ray.forked_workers import ForkServer, fork_server
-from orch.cluster.dev_ray.ray_daemons import LogForwarder, fewer_daemons, without_ctrl_break
+from orch.cluster.dev_ray.ray_daemons import LogForwarder, fewer_daemons, in_own_groups, without_ctrl_break
 from orch.cluster.ray_job import environment, join_ray
 from orch.common.rpc.ray_internals import reload_authentication, stay_on_loopback
 from orch.config.settings.ray_settings import REQUIRED
@@ -112,7 +112,7 @@ def private_ray(directory: Path, variables: Mapping[str, str]) -> Iterator[Priva
 
 def _start(directory: Path, logs: LogForwarder, ports: ExitStack, forks: ForkServer | None) -> None:
     try:
-        with fewer_daemons(logs, ports, forks):
+        with fewer_daemons(logs, ports, forks), in_own_groups():
             join_ray(
                 "local",
                 num_cpus=max(os.cpu_count() or 1, 1),

@@ -23,6 +23,7 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, nullcontext, suppress
 from functools import partial
+from operator import call
 from pathlib import Path
 from typing import Any, Final, final
 
@@ -127,6 +128,16 @@ def fewer_daemons(logs: LogForwarder, ports: ExitStack, forks: ForkServer | None
         _wrapped(node_class, "start_raylet", partial(_start_raylet, ports, forks)),
     ):
         yield
+
+
+def in_own_groups() -> AbstractContextManager[None]:
+    """Ray's daemons that start within this context get no signal that is sent to this process's group.
+
+    `timeout` sends such a signal, and stopping the tasks needs Ray. Only Linux ends the daemons with their parent.
+    """
+    if not LINUX:
+        return nullcontext()
+    return _wrapped(find(Private.SERVICES), "ConsolePopen", partial(call, process_group=0))
 
 
 def without_ctrl_break() -> AbstractContextManager[None]:
