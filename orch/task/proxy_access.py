@@ -42,10 +42,10 @@ class Description(TypedDict):
 def through_host() -> Iterator[dict[str, str]]:
     """The variables with which a program downloads through the host's proxy, for the duration of the context.
 
-    There are none if the host has no proxy, or if the run sets a proxy variable itself. Raises: OSError.
+    There are none if the host has neither a proxy nor a CA of its own. Raises: OSError.
     """
     secrets = os.environ.get("NOMAD_SECRETS_DIR")
-    if not (secrets and Path(secrets, SOCKET).exists()) or any(name.lower() in _OWN_PROXY for name in os.environ):
+    if not (secrets and Path(secrets, SOCKET).exists()):
         yield {}
         return
     import asyncio
@@ -71,13 +71,16 @@ def through_host() -> Iterator[dict[str, str]]:
 
 
 def variables_for(described: Description, port: int, bundle: str, own: Mapping[str, str]) -> dict[str, str]:
-    """The run's `own` exceptions from the proxy apply beside the host's, and its own CA for pip or git stays."""
+    """The run's `own` proxy replaces the host's, its exceptions add to the host's, and its CA for pip or git stays."""
+    trust = {"SSL_CERT_FILE": bundle, **{name: own.get(name, bundle) for name in ("PIP_CERT", "GIT_SSL_CAINFO")}}
+    variables = trust if described["authorities"] else {}
+    if not described["schemes"] or any(name.lower() in _OWN_PROXY for name in own):
+        return variables
     direct = [one for one in (described["no_proxy"], own.get("no_proxy") or own.get("NO_PROXY")) if one]
     proxies = {f"{scheme}_proxy": f"http://127.0.0.1:{port}" for scheme in described["schemes"]}
     proxies["no_proxy"] = "*" if "*" in direct else ",".join(direct)
-    trust = {"SSL_CERT_FILE": bundle, **{name: own.get(name, bundle) for name in ("PIP_CERT", "GIT_SSL_CAINFO")}}
     in_upper_case = {name.upper(): value for name, value in proxies.items()}
-    return {**proxies, **in_upper_case, **(trust if described["authorities"] else {})}
+    return {**proxies, **in_upper_case, **variables}
 
 
 def _writable_directory() -> str | None:

@@ -104,6 +104,15 @@ def test_the_store_of_run_data(proxy, site):
     assert (store.get("a").bytes(), proxy.has_served(site.url)) == (b"1", True)
 
 
+def test_a_store_reads_no_proxy_variable_by_itself(proxy, site, monkeypatch):
+    monkeypatch.setenv("https_proxy", "")
+    for name in ("HTTPS_PROXY", "ALL_PROXY"):
+        monkeypatch.setenv(name, proxy.url())
+    site.respond = lambda _: OBJECT
+    store = open_cloud(BucketSettings(url="s3://ml", endpoint=site.url, region="r"), read_timeout="5s")
+    assert (store.get("a").bytes(), proxy.has_served(site.url)) == (b"1", False)
+
+
 @pytest.mark.parametrize("source", ["{}/ml/f", "s3::{}/ml/f", "git::{}/ml/.git"], ids=["http", "s3", "git"])
 def test_an_artifact_needs_no_option(proxy, site, tmp_path, source):
     (site.directory / "ml").mkdir()
@@ -143,9 +152,22 @@ def test_an_installer_gets_the_proxy_and_its_ca_from_the_node(proxy, site, tmp_p
             assert PASSWORD not in json.dumps(variables) and "PRIVATE KEY" not in bundle.read()
         monkeypatch.setenv("HTTPS_PROXY", "")
         with proxy_access.through_host() as variables:
-            assert variables == {}
+            assert variables.keys() == {"SSL_CERT_FILE", "PIP_CERT", "GIT_SSL_CAINFO"}
     assert {path.name for path in target.glob("*.dist-info")} == {"kit-1.0.dist-info", "tool-1.0.dist-info"}
     assert proxy.has_served(site.url) and proxy.has_served(outside(plain.url))
+
+
+@pytest.mark.extended
+def test_an_installer_trusts_the_ca_of_a_host_without_a_proxy(site, tmp_path, monkeypatch):
+    for name in ("http_proxy", "https_proxy"):
+        monkeypatch.delenv(name)
+    make_wheel(site.directory / "simple/kit", "kit", "1.0")
+    (tmp_path / "code").mkdir()
+    (tmp_path / "code/main.py").write_text("import kit\nprint(kit.V)\n")
+    settings = {"working_dir": tmp_path / "code", "pip": ["kit"], "env": {"PIP_INDEX_URL": f"{site.url}/simple"}}
+    with world_of(tmp_path / "cluster", {"acl_enabled": "1"}) as world:
+        run = orch.run_script(tmp_path / "code/main.py", cluster=orch.Cluster(world.client), cpu=100, **settings)
+        assert list(run.wait("complete", timeout=120).logs()) == ["1.0"]
 
 
 @pytest.mark.extended

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import base64
 import ipaddress
+import os
 import re
 from collections.abc import Mapping
 from contextlib import suppress
@@ -26,6 +27,10 @@ SYSTEM_BUNDLES: Final = (
     "/etc/ssl/cert.pem",
 )  # fmt: skip
 """Of Debian, Red Hat, SUSE, and Alpine or macOS."""
+_NO_PROXY: Final = "http://127.0.0.1:0"
+"""A proxy that cannot exist."""
+_DIRECTLY: Final = {"proxy_url": _NO_PROXY, "proxy_excludes": "*,0.0.0.0/0,::/0"}
+"""Without a proxy in its settings, obstore would look for one in the environment. To obstore, `*` is no address."""
 _CERTIFICATE: Final = re.compile(r"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----")
 
 
@@ -80,7 +85,7 @@ class HostProxy(NamedTuple):
             return environment.get(name, environment.get(name.upper(), "")).strip()
 
         proxies = {scheme: Proxy.parse(text) for scheme in SCHEMES if (text := value(f"{scheme}_proxy"))}
-        entries = (entry.removeprefix("*.") for entry in value("no_proxy").lower().replace(",", " ").split())
+        entries = map(_without_port, value("no_proxy").lower().replace(",", " ").split())
         return cls(proxies, tuple(dict.fromkeys((*entries, *LOOPBACK))))
 
     def for_url(self, url: str) -> Proxy | None:
@@ -88,8 +93,9 @@ class HostProxy(NamedTuple):
         parts = urlsplit(url)
         if (proxy := self.proxies.get(parts.scheme)) is None:
             return None
-        port = parts.port or (443 if parts.scheme == "https" else 80)
-        if any(_covers(entry, (parts.hostname or "").rstrip("."), port) for entry in self.direct):
+        if parts.port == 0:  # reading the port also rejects any other invalid port
+            raise ValueError("0 is no port")
+        if any(_covers(entry, (parts.hostname or "").rstrip(".")) for entry in self.direct):
             return None
         if not proxy.is_valid():
             raise InvalidProxy(
@@ -105,7 +111,7 @@ class HostProxy(NamedTuple):
         """
         parts = urlsplit(endpoint)
         if parts.scheme not in self.proxies:
-            return _only_directly(endpoint) if is_confined else {}
+            return _only_directly(endpoint) if is_confined else dict(_DIRECTLY)
         proxy = self.proxies[parts.scheme]
         if self.for_url(endpoint):
             return {"proxy_url": proxy.url, "proxy_excludes": self.no_proxy}
@@ -125,14 +131,18 @@ class HostProxy(NamedTuple):
 
 
 def _only_directly(endpoint: str) -> dict[str, str]:
-    """Settings with which obstore reaches this host, and no other: all others get a proxy that cannot exist."""
-    return {"proxy_url": "http://127.0.0.1:0", "proxy_excludes": urlsplit(endpoint).hostname or ""}
+    """Settings with which obstore reaches this host, and no other."""
+    return {"proxy_url": _NO_PROXY, "proxy_excludes": urlsplit(endpoint).hostname or ""}
 
 
-def _covers(entry: str, host: str, port: int) -> bool:
-    """An entry is `*`, a network, an address, or a domain with its subdomains. The last two may have a port."""
-    if found := re.fullmatch(r"(\[.*\]|[^:]*):(\d+)", entry):
-        return int(found[2]) == port and _covers(found[1], host, port)
+def _without_port(entry: str) -> str:
+    """uv and obstore would ignore a whole entry with a port, so for all programs the entry covers every port."""
+    found = re.fullmatch(r"(\[.*\]|[^:]*):\d+", entry)
+    return (found[1] if found else entry).strip("[]").removeprefix("*.")
+
+
+def _covers(entry: str, host: str) -> bool:
+    """An entry is `*`, a network, an address, or a domain with its subdomains."""
     if entry == "*":
         return True
     try:
@@ -140,8 +150,14 @@ def _covers(entry: str, host: str, port: int) -> bool:
     except ValueError:
         return f".{host}".endswith(f".{entry.strip('.')}")
     with suppress(ValueError):
-        return address in ipaddress.ip_network(entry.strip("[]"), strict=False)
+        return address in ipaddress.ip_network(entry, strict=False)
     return False
+
+
+def has_own_authorities(environment: Mapping[str, str]) -> bool:
+    """Whether `SSL_CERT_FILE` names another bundle than the system's, as behind a transparent proxy."""
+    path = environment.get(CA_VARIABLE, "")
+    return bool(path) and os.path.realpath(path) not in map(os.path.realpath, SYSTEM_BUNDLES)
 
 
 def authorities(environment: Mapping[str, str]) -> str:

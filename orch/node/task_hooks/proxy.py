@@ -1,4 +1,4 @@
-"""On a host with an HTTP proxy: the socket through which a run's installations and imports use that proxy."""
+"""On a host with an HTTP proxy or a CA of its own: the socket through which installations and imports use those."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import os
 from contextlib import ExitStack
 from typing import Final, final
 
-from orch.common.integrations.host_proxy import HostProxy
+from orch.common.integrations.host_proxy import HostProxy, has_own_authorities
 from orch.common.platform import WINDOWS
 from orch.model.jobs.job import Job, Task, TaskGroup
 from orch.node.networking.proxy_relay import ProxyRelay
@@ -38,7 +38,7 @@ class ProxyHook(TaskHook):
         context = self.context
         if self._serving or WINDOWS or not may_use_proxy(context.alloc.job, context.alloc.group, context.task):
             return
-        if HostProxy.of(os.environ).proxies:
+        if HostProxy.of(os.environ).proxies or has_own_authorities(os.environ):
             self._serving = ExitStack()
             self._serving.enter_context(serving(context.files.listen(PATH), ProxyRelay(os.environ).handle))
         elif context.has_run:  # an earlier agent may have had a proxy, and the task would wait at its socket

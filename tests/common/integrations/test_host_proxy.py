@@ -29,7 +29,7 @@ from tests.support.web_certificate import make_certificate
         ("fd00::/8", "https://[fd00::1]", True),
         ("[fd00::1]:443", "https://[fd00::1]", True),
         ("corp.example:9000", "https://corp.example:9000", True),
-        ("corp.example:9000", "https://corp.example", False),
+        ("corp.example:9000", "https://corp.example", True),
     ],
 )
 def test_exceptions_from_the_proxy(no_proxy, url, is_direct):

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from orch.common.integrations.host_proxy import HostProxy
+from orch.common.integrations.host_proxy import SYSTEM_BUNDLES, HostProxy, has_own_authorities
 from orch.node.networking.proxy_relay import Refused, request_for_proxy, response_for_task
 from orch.node.task_hooks.proxy import may_use_proxy
 from orch.task.proxy_access import variables_for
@@ -68,3 +68,20 @@ def test_a_runs_own_exceptions_and_certificates_count():
     found = variables_for(described, 7, "/bundle", {"NO_PROXY": "mirror", "PIP_CERT": "/own"})
     assert (found["https_proxy"], "http_proxy" in found) == ("http://127.0.0.1:7", False)
     assert (found["no_proxy"], found["PIP_CERT"], found["SSL_CERT_FILE"]) == ("localhost,mirror", "/own", "/bundle")
+
+
+@pytest.mark.parametrize(("schemes", "own"), [([], {}), (["https"], {"HTTPS_PROXY": ""})])
+def test_the_hosts_certificates_count_without_its_proxy(schemes, own):
+    described = {"schemes": schemes, "no_proxy": "localhost", "authorities": "PEM"}
+    trust = {"SSL_CERT_FILE": "/bundle", "PIP_CERT": "/bundle", "GIT_SSL_CAINFO": "/bundle"}
+    assert variables_for(described, 7, "/bundle", own) == trust
+
+
+@pytest.mark.parametrize(("path", "is_own"), [("", False), (SYSTEM_BUNDLES[0], False), ("/etc/orch/ca.pem", True)])
+def test_only_another_bundle_than_the_systems_is_the_hosts_own(path, is_own):
+    assert has_own_authorities({"SSL_CERT_FILE": path}) == is_own
+
+
+def test_installers_get_the_exceptions_without_their_ports():
+    host = HostProxy.of({"https_proxy": "proxy:1", "no_proxy": "10.1.2.3:8080,*.corp.example:443,[fd00::1]:80,fd00::2"})
+    assert host.no_proxy.startswith("10.1.2.3,corp.example,fd00::1,fd00::2,")
