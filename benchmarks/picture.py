@@ -13,10 +13,10 @@ WIDTH: Final = 860
 HEIGHT: Final = 190
 MARGIN: Final = 64
 COLOURS: Final = (
-    *("#0b62a4", "#c2570c", "#2f7d32", "#7b3fa0", "#c2185b", "#00838f"),
-    *("#795548", "#9e8a00", "#000", "#e5484d", "#6e7bd9", "#777"),
+    *("#0b62a4", "#c2570c", "#2f7d32", "#7b3fa0", "#c2185b", "#00838f", "#3aa655"),
+    *("#795548", "#000", "#9e8a00", "#e5484d", "#6e7bd9", "#777", "#d16ba5"),
 )
-LEGEND_COLUMNS: Final = 4
+LEGEND_COLUMNS: Final = 3
 LEGEND_PITCH: Final = 16
 BAR_PITCH: Final = 28
 TITLE_WIDTH: Final = 310
