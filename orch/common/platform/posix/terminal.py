@@ -75,6 +75,7 @@ class Keyboard:
         self._lock = threading.RLock()
         self._saved: list[Any] | None = None
         self._is_closed = False
+        self._is_leaving = False
         self._handlers: dict[int, Any] = {}
 
     def __enter__(self) -> Keyboard:
@@ -126,8 +127,14 @@ class Keyboard:
 
     def _yield_to(self, number: int, _: object) -> None:
         """Let a signal have its default effect. After SIGTSTP, this returns when the process continues."""
+        if self._is_leaving:  # a closed window sends SIGHUP twice, and `on_leave` may hold a lock
+            return
         if number != signal.SIGTSTP:
-            self._on_leave()
+            self._is_leaving = True
+            try:
+                self._on_leave()
+            finally:
+                self._is_leaving = False
         with self._lock:
             self._restore()
             signal.signal(number, signal.SIG_DFL)
