@@ -122,7 +122,7 @@ def test_no_request_fails_through_updates_a_bad_release_and_a_drain(cluster, tmp
             start(cluster, "steady", StartTimeout=2 * SECOND, env={"RELEASE": "bad", "LOADED": "/never"})
         start(cluster, "steady", env={"RELEASE": "2"})
         wait_until(lambda: "2" in seen)
-        assert len(running(endpoint)) == 2
+        wait_until(lambda: len(running(endpoint)) == 2, "the bad release's replicas to end", interval=0.1)
         (tmp_path / "end").touch()
         assert stream.read() == b"first\nlast\n"
         wait_until(lambda: len(running(endpoint)) == 1)
