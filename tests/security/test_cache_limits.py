@@ -46,6 +46,24 @@ def test_the_json_cache_is_bounded_and_keeps_no_job_alive() -> None:
     assert bytes(strings.of(2, job, lambda: "changed")) == b'"changed"'
 
 
+def test_the_json_of_a_deleted_job_leaves_the_cache() -> None:
+    strings, kept, deleted = JSONCache(25_000), Job.trusted({"ID": "kept"}), Job.trusted({"ID": "deleted"})
+    text = strings.of("kept", kept, lambda: "x" * 10_000)
+    strings.of("deleted", deleted, lambda: "x" * 10_000)
+    del deleted
+    strings.of("third", kept, lambda: "x" * 10_000)
+    assert strings.get("kept", kept) is text
+
+
+def test_the_json_of_a_job_outlives_the_job_that_it_replaced() -> None:
+    strings, old, new = JSONCache(25_000), Job.trusted({"ID": "j"}), Job.trusted({"ID": "j"})
+    strings.of("j", old, lambda: "old")
+    text = strings.of("j", new, lambda: "new")
+    del old
+    strings.of("other", new, lambda: "other")
+    assert strings.get("j", new) is text
+
+
 def test_long_strings_are_parsed_without_the_cache() -> None:
     parse = cache_short(8, max_length=3)(list)
     assert parse("abc") is parse("abc")

@@ -27,3 +27,7 @@ class SizedCache[K: Hashable, V]:
     def put(self, key: K, value: V, size: int) -> None:
         """Cache a value of `size` bytes as the newest entry."""
         self._entries[key] = (value, min(size + ENTRY_BYTES, int(self._entries.maxsize)))
+
+    def discard(self, key: K) -> None:
+        """Drop the entry, if any."""
+        self._entries.pop(key, None)
