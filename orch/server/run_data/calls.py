@@ -159,7 +159,7 @@ class CallLogs:
             self._yielding = self._store.spawn(search.run())
 
     def _kept_workers(self) -> list[IdleWorkers]:
-        return [pool.idle for pool in self._pools.values() if isinstance(pool, OpenPool) and self._is_current(pool)]
+        return [pool.idle for pool in self._pools.values() if isinstance(pool, OpenPool) and self._is_current(pool.log)]
 
     async def _collected(self, request: CallRequest) -> OutcomePage | None:
         """Respond for a garbage-collected run, from a function's stored outcomes or from an array's log."""
@@ -206,9 +206,10 @@ class CallLogs:
     def _key(self, owner: Owner) -> tuple[Owner, int, int]:
         return owner, self._leader.term(), self._replica.store.restored  # a restore replaces the log within a term
 
-    def _is_current(self, pool: Pool) -> bool:
-        """Whether this server leads, and would serve the job from this pool."""
-        return self._replica.is_leader and self._pools.get(self._key(pool.log.owner)) is pool
+    def _is_current(self, log: CallLog) -> bool:
+        """Whether this server leads, and would serve the job from the pool of this log."""
+        pool = self._pools.get(self._key(log.owner))
+        return self._replica.is_leader and pool is not None and pool.log is log
 
     async def _open(self, key: JobKey) -> tuple[Pool, Job]:
         await self._replica.read_barrier()

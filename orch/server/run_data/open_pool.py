@@ -10,6 +10,7 @@ import asyncio
 import logging
 import time
 from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 from typing import Final, final
 
 from msgspec.structs import replace
@@ -36,6 +37,11 @@ COMPACTION_PAUSE: Final = 10.0
 """The seconds between a compaction that has failed and the next."""
 
 
+def _apply(calls: KeptCalls, idle: IdleWorkers, name: str, entry: LogEntry) -> None:
+    calls.apply(name, entry, time.monotonic())
+    idle.wake()
+
+
 @final
 class OpenPool(Pool):
     """A pool whose idle workers wait `keep_seconds` for a further call. `on_idle` is as for `IdleWorkers`."""
@@ -44,7 +50,7 @@ class OpenPool(Pool):
         self,
         leader: Leader,
         log: CallLog,
-        is_current: Callable[[Pool], bool],
+        is_current: Callable[[CallLog], bool],
         keep_seconds: float,
         on_idle: Callable[[], None],
     ) -> None:
@@ -53,13 +59,9 @@ class OpenPool(Pool):
         self.idle = IdleWorkers(leader.replica, self.calls, leader.standing, leader.now, on_idle)
         self.arguments = CallArguments(leader.replica, leader.store, log.owner, self._is_current)
         self._compacting: asyncio.Task[None] | None = None
-        log.on_entry = self._apply
+        log.on_entry = partial(_apply, self.calls, self.idle)
 
     # --- the log -----------------------------------------------------------------------------------------------------
-
-    def _apply(self, name: str, entry: LogEntry) -> None:
-        self.calls.apply(name, entry, time.monotonic())
-        self.idle.wake()
 
     async def load(self) -> None:
         await super().load()

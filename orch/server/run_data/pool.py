@@ -14,6 +14,7 @@ import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -34,14 +35,17 @@ from orch.server.run_data.worker_counts import WorkerCount
 
 
 class Pool(ABC):
-    """The workers of one job in one term. `is_current` says whether the leader still serves the job from a pool."""
+    """The workers of one job in one term. `is_current` says whether the leader still serves the job from a log.
 
-    def __init__(self, leader: Leader, log: CallLog, is_current: Callable[[Pool], bool]) -> None:
+    No part of a pool refers back to the pool, so that a dropped pool is freed without a full garbage collection.
+    """
+
+    def __init__(self, leader: Leader, log: CallLog, is_current: Callable[[CallLog], bool]) -> None:
         self.log = log
         self.is_loaded = False
         self.used = 0.0
         self._leader = leader
-        self._is_current: Callable[[], bool] = lambda: is_current(self)
+        self._is_current = partial(is_current, log)
         self._counting: asyncio.Task[None] | None = None
 
     async def load(self) -> None:
