@@ -103,14 +103,15 @@ class WorkerCount:
         workers, limit = current_workers(state, job), worker_limit(state, job)
         if not (workers or self._queue.is_pool) or (limit is not None and limit.is_finished):
             return None
+        is_blocked = bool(state.blocked_evals_by_job(job.namespace, job.id))
         return load_of(
             self._queue,
             workers,
             leaving,
             lambda worker: standing(state.alloc(worker)),
-            limit=count if limit is None else limit.slots,
+            limit=count if limit is None or (limit.is_provisional and is_blocked) else limit.slots,
             max_workers=count,
-            is_blocked=bool(state.blocked_evals_by_job(job.namespace, job.id)),
+            is_blocked=is_blocked,
         )
 
     @property

@@ -48,7 +48,8 @@ def worker_limit(view: Snapshot, job: Job) -> WorkerLimit | None:
         return WorkerLimit()
     if keeps_worker(job):  # a pool starts without calls
         return WorkerLimit(slots=1)
-    if view.blocked_evals_by_job(job.namespace, job.id):
+    key = job.namespace, job.id
+    if view.blocked_evals_by_job(*key) and any(other != key for other in view.blocked_jobs()):
         return None  # the jobs behind it would take the capacity for which this job has waited
     return WorkerLimit(slots=FIRST_WORKERS, is_provisional=True)
 

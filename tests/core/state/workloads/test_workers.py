@@ -79,6 +79,15 @@ def test_a_run_that_has_waited_keeps_its_place_for_all_of_its_workers(world):
     assert (len(world.live("run")), world.live("later")) == (10, [])
 
 
+def test_a_run_that_has_waited_alone_starts_with_a_few_workers(world):
+    world.start("earlier", 10)
+    world.start(count=30)
+    world.end(world.live("earlier")[:2])
+    assert (len(world.live("run")), world.demand) == (2, 28)
+    world.stop("default", "earlier")
+    assert (len(world.live("run")), world.demand) == (4, 0)
+
+
 def test_a_request_does_not_outlast_its_job_version(world):
     world.start(count=5)
     world.want(5)
