@@ -7,7 +7,7 @@ import textwrap
 
 from orch.common.run_data.packing import Packer, unpack
 from orch.common.run_data.transfer import Sender, read_generation
-from orch.core.run_data.manifest import Entry, Manifest
+from orch.core.run_data.manifest import Entry, Kind, Manifest
 from orch.model.run_data.stored import upload_name
 from orch.sdk.client.run_data import open_remote
 from orch.sdk.jobs.stored_files import list_generations
@@ -63,6 +63,9 @@ class Run:
             with self.remote() as remote, Sender(remote) as sender:
                 packer = Packer(sender)
                 for name, content in upload.items():
+                    if content is None:
+                        packer.add(Entry(f"local/code/{name}".encode(), Kind.DIRECTORY, 0o755))
+                        continue
                     entry = Entry(f"local/code/{name}".encode(), mode=0o4750, mtime_ns=7, size=len(content), uid=4321)
                     packer.add_file(entry, io.BytesIO(content).read)
                 remote.commit(sender.finish(Manifest.plain(packer.entries()), "input", upload_name(release)))

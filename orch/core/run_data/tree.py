@@ -60,7 +60,7 @@ class Baseline(msgspec.Struct, frozen=True, kw_only=True):
     uploaded: Mapping[bytes, Entry] = {}
     restored: Mapping[bytes, Entry] = {}
     other_uploads: tuple[bytes, ...] = ()
-    """The uploaded paths outside the checkpoint and outputs."""
+    """The uploaded files and links outside the checkpoint and outputs. A file in a directory's place is new."""
     recyclable: tuple[tuple[Entry, Status], ...] = ()
     """The uploaded files that the node's cache takes back if the task leaves them unchanged."""
     watched: Watched = {}

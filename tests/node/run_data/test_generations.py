@@ -93,6 +93,20 @@ def test_edits_outlast_an_attempt_and_deletions_are_named(run):
     assert paths_in(manifest, FileRole.LEFT_CHANGED) == (b"local/code/gone",)
 
 
+def test_a_file_that_replaces_an_uploaded_directory_is_stored_and_restored(run):
+    code = """
+        if os.path.exists("c/step"):
+            sys.exit(print(read("result")))
+        os.remove("result/old"), os.rmdir("result"), write("result"), write("c/step", "7")
+        signal.pause()
+    """
+    run.start(code, {"result": None, "result/old": b"old"})
+    wait_until(lambda: "c/step" in run.files())
+    run.move()
+    run.end()
+    assert (run.log(), paths_in(run.manifest(), FileRole.UNDECLARED)) == ("x\n", (b"local/code/result",))
+
+
 def test_an_edited_lock_is_stored(run):
     run.start('write("uv.lock"), write(".cache/features")', {"uv.lock": b"old", ".cache/features": b"old"})
     run.end()

@@ -428,7 +428,7 @@ class Restore:
             listing=dict(walk(self._context.directory, roots)),
             uploaded=uploaded,
             restored=restored,
-            other_uploads=tuple(entry.path for entry in others),
+            other_uploads=tuple(entry.path for entry in others if entry.kind is not Kind.DIRECTORY),
             watched={**of_tree, **written} if is_watched else {},
         )
         # Another task of the allocation could have changed a file since the node wrote that file.

@@ -98,8 +98,10 @@ def with_sent_files(context: TaskContext, baseline: tree.Baseline, roots: Collec
                 listing[path] = status
                 uploaded[path] = replace(entry, mode=status.mode, mtime_ns=status.mtime_ns)
                 continue
+            if entry.kind is Kind.DIRECTORY:
+                continue
             others[path] = None
-            if entry.kind is not Kind.DIRECTORY and not by_products.has(os.fsdecode(path), is_uploaded=True):
+            if not by_products.has(os.fsdecode(path), is_uploaded=True):
                 watched[path] = (entry.digest, status)
     return replace(
         baseline,

@@ -385,7 +385,8 @@ class Storer:
         beyond = () if context.task.artifacts else files_beyond_local(context.directory, declared)
         if mark.takes_all:
             return Undeclared(beyond=beyond)
-        found = find_undeclared(context.directory, declared, self._baseline, scratch_paths(context))
+        scratch = scratch_paths(context)
+        found = find_undeclared(context.directory, declared, self._baseline, scratch, has_rebooted=context.has_rebooted)
         found = found._replace(beyond=beyond)
         if context.alloc.fills_disk:  # the node needs the space now, so the run keeps only what it has reserved
             disk = context.alloc.group.ephemeral_disk

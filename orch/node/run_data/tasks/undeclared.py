@@ -113,7 +113,12 @@ def watched_uploads(root: Path, entries: Iterable[Entry]) -> dict[bytes, tuple[b
 
 
 def find_undeclared(
-    root: Path, declared: Collection[bytes], baseline: tree.Baseline, scratch: Iterable[str] = ()
+    root: Path,
+    declared: Collection[bytes],
+    baseline: tree.Baseline,
+    scratch: Iterable[str] = (),
+    *,
+    has_rebooted: bool = False,
 ) -> Undeclared:
     """Compare the run's directories with the upload, as far as the upper layer has them. Raises: OSError."""
     is_touched = TaskOverlay(root).touched()
@@ -139,7 +144,11 @@ def find_undeclared(
                 continue
             try:
                 status = listing.get(path) or cursor.status(path)
-                if status is None or status.kind is Kind.DIRECTORY or _may_be_cut_short(status, before):
+                if (
+                    status is None
+                    or status.kind is Kind.DIRECTORY
+                    or (has_rebooted and _may_be_cut_short(status, before))
+                ):
                     deleted.append(path)
                 elif status != before and _differs(cursor, path, status, before, digest):
                     edited[path] = status

@@ -49,7 +49,7 @@ class Disk:
             listing=dict(walk(root, paths.roots)),
             uploaded=declared,
             restored={entry.path: entry for entry in stored.entries},
-            other_uploads=tuple(entry.path for entry in others),
+            other_uploads=tuple(entry.path for entry in others if entry.kind is not Kind.DIRECTORY),
             watched=watched_uploads(root, others),
         )
 

@@ -30,8 +30,8 @@ class Project:
             (self.code / path).parent.mkdir(parents=True, exist_ok=True)
             (self.code / path).write_text(text)
 
-    def found(self, scratch=()):
-        result = find_undeclared(self.root, [b"local/code/out"], self.baseline, scratch)._asdict()
+    def found(self, scratch=(), **facts):
+        result = find_undeclared(self.root, [b"local/code/out"], self.baseline, scratch, **facts)._asdict()
         self.listing_error = result.pop("listing_error")
         return {field: sorted(map(shown, paths)) for field, paths in result.items() if paths}
 
@@ -74,13 +74,18 @@ def test_an_upload_that_has_become_a_link_is_an_edit(project):
     assert project.found() == {"edited": ["main.py"]}
 
 
-def test_a_deleted_replaced_or_cut_off_upload_is_only_named(project):
+def test_a_deleted_or_replaced_upload_is_only_named(project):
     (project.code / "main.py").unlink()
     (project.code / "uv.lock").unlink()
     (project.code / "uv.lock").mkdir()
+    assert project.found() == {"deleted": ["main.py", "uv.lock"]}
+
+
+def test_a_shorter_file_with_the_uploads_time_is_an_edit_unless_the_host_has_rebooted(project):
     os.truncate(project.code / "lib/util.py", 2)
     os.utime(project.code / "lib/util.py", ns=(7, 7))
-    assert project.found() == {"deleted": ["lib/util.py", "main.py", "uv.lock"]}
+    assert project.found() == {"edited": ["lib/util.py"]}
+    assert project.found(has_rebooted=True) == {"deleted": ["lib/util.py"]}
 
 
 def test_scratch_paths_hide_new_and_changed_files(project):
