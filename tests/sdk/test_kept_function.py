@@ -8,6 +8,7 @@ import pytest
 import orch
 from orch.sdk.kept_worker import kept_workers
 from orch.sdk.launch.functions import bundle
+from orch.sdk.launch.settings import run_options
 from tests.support.cases import cases
 
 SCRIPT = """
@@ -41,16 +42,23 @@ def work(value): return helper() + Model()() + LATER + xml.sub + history()
 
 
 @pytest.fixture
-def script(monkeypatch, tmp_path):
+def settings():
+    return {}
+
+
+@pytest.fixture
+def script(monkeypatch, tmp_path, settings):
     """Runs a cell, calls `work`, and says whether the function was pickled, and whether its fingerprint is new."""
     monkeypatch.chdir(tmp_path)
+    (tmp_path / "data").write_text("a")
+    monkeypatch.setenv("KEPT_SECRET", "first")
     monkeypatch.setitem(sys.modules, "__main__", main := ModuleType("__main__"))
-    monkeypatch.setattr(kept_workers.KeptWorker, "submit", lambda *given: given[-2]())
+    monkeypatch.setattr(kept_workers.KeptWorker, "submit", lambda *given: given[-3])
     builds, build = [], bundle.pickle_kept_call
     monkeypatch.setattr(bundle, "pickle_kept_call", lambda *given, **more: builds.append(1) or build(*given, **more))
     main.argument = 1
     exec(SCRIPT, vars(main))
-    work = orch.function(main.work, keep_warm=60, cluster=orch.Cluster(orch.Client("http://127.0.0.1:1")))
+    work = orch.function(main.work, keep_warm=60, cluster=orch.Cluster(orch.Client("http://127.0.0.1:1")), **settings)
     fingerprints = [work.submit(1) for _ in range(2)]
 
     def run(cell):
@@ -99,3 +107,36 @@ def test_a_module_that_was_missing_is_found_once_it_is_written(script, tmp_path,
     script("def helper():\n    import written_later")
     (tmp_path / "written_later.py").touch()
     assert script("__import__('importlib').invalidate_caches()") == (True, True)
+
+
+@cases("write", the_first_byte="TABLE[0] = 1", the_last_byte="TABLE[-1] = 1", a_swap="TABLE.reverse()")
+def test_each_block_of_a_large_global_is_watched(script, write):
+    script("TABLE = bytearray(13 << 20); TABLE[5 << 20] = 1")
+    assert script("pass") == (False, False)
+    assert script(write) == (True, True)
+
+
+@pytest.mark.parametrize("settings", [{"working_dir": ".", "secrets": ["KEPT_SECRET"]}])
+@cases(
+    "cell, is_pickled, is_new",
+    nothing=("pass", False, False),
+    an_edit=("__import__('pathlib').Path('data').write_text('b')", True, True),
+    a_new_file=("__import__('pathlib').Path('more').touch()", True, True),
+    a_secret=("__import__('os').environ['KEPT_SECRET'] = 'second'", True, True),
+    a_global=("TABLE[-1] = 1", True, True),
+)
+def test_a_call_with_files_and_secrets_after(script, cell, is_pickled, is_new):
+    assert script(cell) == (is_pickled, is_new)
+
+
+def test_settings_are_checked_only_for_new_code(script, monkeypatch):
+    checks, check = [], run_options.check_settings
+    monkeypatch.setattr(run_options, "check_settings", lambda *given: checks.append(1) or check(*given))
+    script("pass")
+    assert not checks
+
+
+@pytest.mark.parametrize("settings", [{"env": {"RATE": "1"}}])
+def test_a_setting_that_is_changed_in_place_gives_a_new_fingerprint(script, settings):
+    settings["env"]["RATE"] = "2"
+    assert script("pass") == (True, True)

@@ -95,7 +95,8 @@ def start_map(
     return _start(function, settings, owner, calls, min(max_parallel, len(calls)))
 
 
-def _with_caller_versions(settings: FunctionSettings) -> FunctionSettings:
+def with_pinned_pip(settings: FunctionSettings) -> FunctionSettings:
+    """The settings with the versions of the `pip` packages that the caller has installed."""
     if not settings.get("pip") or settings.get("requirements"):
         return settings
     from orch.sdk.launch.pins.caller_versions import with_caller_versions  # slow, and most functions do without
@@ -103,18 +104,21 @@ def _with_caller_versions(settings: FunctionSettings) -> FunctionSettings:
     return {**settings, "pip": with_caller_versions(settings["pip"])}
 
 
-def prepare(settings: FunctionSettings) -> tuple[RunOptions, TaskEnvironment]:
-    """The checked settings, and what the function's modules will find in the task."""
+def checked_options(settings: FunctionSettings) -> RunOptions:
+    """For a submission. Raises: BadRequest, TypeError."""
     check_not_importing()
-    run = options_of(_with_caller_versions(settings))
+    return options_of(with_pinned_pip(settings))
+
+
+def environment_of(run: RunOptions, settings: FunctionSettings) -> TaskEnvironment:
+    """What the function's modules will find in the task. `run` has the same `settings`."""
     global_sides.check_names(settings.get("globals"))
-    environment = TaskEnvironment(
+    return TaskEnvironment(
         names=run.variables.public,
         secrets=run.variables.secrets,
         volumes=[Volume.parse(text).destination for text in settings.get("volumes", ())],
         sides=settings.get("globals"),
     )
-    return run, environment
 
 
 def _plan(settings: FunctionSettings, paths: Sequence[str], calls: int, workers: int) -> Plan:
@@ -138,7 +142,8 @@ def _start(
     calls: Sequence[Call],
     workers: int,
 ) -> JobHandle:
-    run, environment = prepare(settings)
+    run = checked_options(settings)
+    environment = environment_of(run, settings)
     uploaded = run.root if run.uploads_directory else None
     setup = settings.get("setup")
     code = bundle.pickle_calls(
@@ -165,12 +170,14 @@ def client_of(settings: FunctionSettings) -> Client:
 
 def pool_run(run: RunOptions, settings: FunctionSettings, code: bundle.Bundle, name: str, workers: int) -> PoolRun:
     """For `keep_warm` and for an executor. `run` has the same `settings`."""
-    from orch.sdk.launch.functions.fingerprint import fingerprint  # most programs do without
+    from orch.sdk.launch.functions.fingerprint import code_digest, fingerprint  # most programs do without
 
     client = client_of(settings)
     code, run.variables = withhold(code, run.variables, os.environ)
     run.kind = {"kept_worker": {"keep_warm": f"{math.ceil(_keep_seconds(settings) * 1000)}ms"}}
     plan: Plan = {**_plan(settings, code.paths, calls=0, workers=workers), "keep_warm": True}
     return PoolRun(
-        code, lambda given: fingerprint(run, given, client), lambda: runs.start(run, name, plan, code.entries)
+        code,
+        lambda given: fingerprint(run, code_digest(run, given), client),
+        lambda: runs.start(run, name, plan, code.entries),
     )

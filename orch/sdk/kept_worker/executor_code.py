@@ -111,13 +111,13 @@ class ExecutorCode:
         return new_code
 
     def _pool_run(self, uses: ArgumentUses, name: str = "") -> PoolRun:
-        run, environment = function_runs.prepare(self._settings)
+        run = function_runs.checked_options(self._settings)
         code, _ = bundle.pickle_kept_call(
             kept_state.dispatch,
             ((), {}),
             setup=self._settings.get("setup"),
             working_dir=run.root if run.uploads_directory else None,
-            environment=environment,
+            environment=function_runs.environment_of(run, self._settings),
             first=self._first,
             earlier=uses,
         )
@@ -125,6 +125,9 @@ class ExecutorCode:
 
     def _watch(self, code: Bundle, uses: ArgumentUses) -> CodeWatch:
         return CodeWatch(code, uses.definitions, self._settings.get("setup"))
+
+    def _has_files(self, code: Bundle) -> bool:
+        return not (code.needs_no_files and depends_only_on_objects(self._settings))
 
     def _new_code(self, uses: ArgumentUses, function: Callable[..., Any]) -> WorkerCode:
         pool = self._pool_run(uses, getattr(function, "__name__", "executor"))
@@ -135,7 +138,7 @@ class ExecutorCode:
             fingerprint=pool.identify(pool.code),
             without_main=_without_main(pool),
             watch=self._watch(pool.code, uses),
-            has_files=not depends_only_on_objects(self._settings, pool.code),
+            has_files=self._has_files(pool.code),
         )
 
     def _compare(self, code: WorkerCode) -> str:
@@ -161,7 +164,7 @@ class ExecutorCode:
             blob = argument_part(f"main{hashlib.sha256(data).hexdigest()[:32]}", 0)
             code.additions |= dict.fromkeys(new_names, Addition(blob, data, prefix_calling(kept_state.define, blob)))
         code.uses = all_uses
-        code.has_files = not depends_only_on_objects(self._settings, pool.code)
+        code.has_files = self._has_files(pool.code)
         code.fingerprint = pool.identify(pool.code)
         code.bindings.extend(pool.code.bindings)
         code.watch = self._watch(pool.code, all_uses)

@@ -21,6 +21,8 @@ from orch.sdk.launch.functions.argument_parts import with_prefix
 from orch.sdk.launch.functions.bindings import FIRST_PREFIX, Binding, NeedsWorker, WorkerBindings
 from orch.sdk.launch.functions.bundle import ArgumentUses, pickled_with_parts
 from orch.sdk.launch.functions.code_watch import CodeWatch
+from orch.sdk.launch.functions.fingerprint import CodeDigest
+from orch.sdk.launch.settings.run_options import RunOptions
 
 log: Final = logging.getLogger("orch.sdk")
 
@@ -35,6 +37,8 @@ class KnownCode(NamedTuple):
 
     watch: CodeWatch
     uses: ArgumentUses
+    run: RunOptions
+    digest: CodeDigest
     fingerprint: str
     bindings: Sequence[Binding]
 
@@ -76,14 +80,14 @@ class KeptWorker:
         name: str,
         arguments: bytes,
         bindings: Sequence[Binding],
+        fingerprint: str,
         identify: Callable[[], str],
         start: Callable[[], JobHandle],
     ) -> KeptCall:
-        """Add a call of the function `name`. `identify` gives the fingerprint, and `start` registers a job for it.
+        """Add a call of the function `name`. `start` registers a job, and `identify` takes the fingerprint again.
 
         Raises: OrchError.
         """
-        fingerprint = identify()
         ended = None
         while True:
             with self._lock:

@@ -2,7 +2,8 @@
 
 The fingerprint is a digest of all that such a run would upload or ask for, apart from the call's arguments: the pickled
 function with its globals, the own modules, the files, the settings, the secrets and the versions of named data. It is
-taken again for each call, from the same sources as the upload, so no kind of edit needs a rule of its own.
+taken again for each call, from the same sources as the upload, so no kind of edit needs a rule of its own. Only the
+`CodeDigest` is kept between calls, for as long as a watch sees no change (`code_watch.py`).
 """
 
 from __future__ import annotations
@@ -13,9 +14,9 @@ import json
 import os
 import time
 from collections.abc import Iterator, Mapping
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from orch.common.imported_files import SourceFile
 from orch.core.run_data.chunks import digest_of
@@ -29,9 +30,9 @@ from orch.sdk.launch.settings.run_data_settings import DataSettings
 from orch.sdk.launch.settings.run_options import RunOptions
 from orch.sdk.launch.uploads.kept_surveys import from_survey
 from orch.sdk.launch.uploads.project_files import Stamp, Tree, stamp_of, survey
-from orch.sdk.launch.uploads.upload import Files, without_sources
+from orch.sdk.launch.uploads.upload import Files, sources_in_tree, without_sources
 from orch.sdk.launch.uploads.upload_index import is_settled
-from orch.task.calls import program
+from orch.task.calls import program, withheld
 
 _IGNORED: Final = ("lib/cloudpickle/", f"lib/{program.DIRECTORY}/sources")
 """Each program reads cloudpickle once. `sources` has the lines for tracebacks, of code that is compared as a pickle."""
@@ -43,33 +44,54 @@ _digests: Final[dict[str, tuple[Stamp, str]]] = {}
 """By path. An unchanged file costs one `stat` for each call."""
 
 
-def fingerprint(run: RunOptions, bundle: Bundle, client: Client) -> str:
+class CodeDigest(NamedTuple):
+    """What a fingerprint needs of a bundle."""
+
+    digest: str
+    sources: frozenset[str]
+    """The files of the working directory that the bundle replaces."""
+    script: str
+
+
+def code_digest(run: RunOptions, bundle: Bundle) -> CodeDigest:
+    """`run` has the values that were withheld from the bundle. Raises: BadRequest."""
+    with _reading_files():
+        entries = list(_entries(bundle.entries))
+    facts = [bundle.paths, bundle.loads, entries, run.variables.secrets.get(withheld.VARIABLE)]
+    return CodeDigest(_digest(facts), frozenset(sources_in_tree(bundle.entries)), bundle.script)
+
+
+def fingerprint(run: RunOptions, code: CodeDigest, client: Client) -> str:
     """Equal for two calls only if one worker may make both. Raises: BadRequest, OrchError."""
+    secrets = {name: value for name, value in run.variables.secrets.items() if name != withheld.VARIABLE}
+    variables = run.variables._replace(secrets=secrets)
+    with _reading_files():
+        project = list(_project(run, code))
+    return _digest([settings_key(run.settings, client), variables, code.digest, project, list(_versions(run, client))])
+
+
+@contextmanager
+def _reading_files() -> Iterator[None]:
     try:
-        facts = [
-            settings_key(run, client),
-            run.variables,
-            bundle.paths,
-            bundle.loads,
-            list(_entries(bundle.entries)),
-            list(_project(run, bundle)),
-            list(_versions(run, client)),
-        ]
+        yield
     except OSError as error:
         raise BadRequest(f"cannot upload {error.filename}: {error.strerror}; omit the file with exclude=") from None
+
+
+def _digest(facts: object) -> str:
     return hashlib.sha256(json.dumps(facts, default=_plain).encode()).hexdigest()
 
 
-def depends_only_on_objects(settings: Mapping[str, object], bundle: Bundle) -> bool:
-    """Whether the fingerprint stays as it is for as long as the program's own objects do (`code_watch.py`)."""
-    return bundle.needs_no_files and not any(map(settings.get, _READ_AT_START))
+def depends_only_on_objects(settings: Mapping[str, object]) -> bool:
+    """Whether the fingerprint stays as it is for as long as the `CodeDigest` does."""
+    return not any(map(settings.get, _READ_AT_START))
 
 
-def settings_key(run: RunOptions, client: Client) -> str:
+def settings_key(settings: Mapping[str, object], client: Client) -> str:
     """Equal for the copies of a function that may share a worker."""
     # The bundle has the set-up, and the client stands for the cluster.
-    settings = {name: value for name, value in sorted(run.settings.items()) if name not in ("setup", "cluster")}
-    return json.dumps([client.address, client.token, client.namespace, client.region, settings], default=_plain)
+    others = {name: value for name, value in sorted(settings.items()) if name not in ("setup", "cluster")}
+    return json.dumps([client.address, client.token, client.namespace, client.region, others], default=_plain)
 
 
 def _plain(value: object) -> object:
@@ -107,7 +129,7 @@ def _file_digest(path: str, stamp: Stamp) -> str:
     return digest
 
 
-def _project(run: RunOptions, bundle: Bundle) -> Iterator[object]:
+def _project(run: RunOptions, code: CodeDigest) -> Iterator[object]:
     """The packages to install, and the uploaded files apart from the code that the caller has loaded."""
     settings = run.settings
     if not (run.uploads_directory or any(settings.get(name) for name in _WITH_FILES)):
@@ -120,26 +142,25 @@ def _project(run: RunOptions, bundle: Bundle) -> Iterator[object]:
     needed, include = tuple(packages.paths), tuple(settings.get("include", ()))
     exclude = (*settings.get("exclude", ()), *(f"./{path}" for path in inputs))
     scan = functools.partial(survey, root, needed, whole=run.uploads_directory, include=include, exclude=exclude)
-    digest = functools.partial(_tree_digest, bundle=bundle)
+    digest = functools.partial(_tree_digest, code=code)
     # A new match of a glob, or a new path that the run needs, may lie in a directory that the tree lacks.
     is_all_known = all(os.path.lexists(root / path) for path in (*needed, *include))
     if is_all_known:
-        sources = frozenset(name for name, content in bundle.entries.items() if isinstance(content, SourceFile))
-        yield from_survey((root, needed, run.uploads_directory, include, exclude, sources, bundle.script), scan, digest)
+        key = (root, needed, run.uploads_directory, include, exclude, code.sources, code.script)
+        yield from_survey(key, scan, digest)
     else:
         yield digest(scan())
 
 
-def _tree_digest(tree: Tree, bundle: Bundle) -> str:
-    tree = without_sources(tree, bundle.entries)
-    script = bundle.script.removeprefix("code/")  # its code is in the function's pickle
+def _tree_digest(tree: Tree, code: CodeDigest) -> str:
+    tree = without_sources(tree, code.sources)
+    script = code.script.removeprefix("code/")  # its code is in the function's pickle
     digests = {}
     for name, stamp in tree.files.items():
         if name != script:
             with suppress(FileNotFoundError):  # such as an editor's temporary file
                 digests[name] = _file_digest(f"{tree.root}/{name}", stamp)
-    facts = [sorted(digests.items()), sorted(tree.directories), sorted(tree.links.items())]
-    return digest_of(json.dumps(facts, default=_plain).encode()).hex()
+    return _digest([sorted(digests.items()), sorted(tree.directories), sorted(tree.links.items())])
 
 
 def _versions(run: RunOptions, client: Client) -> Iterator[object]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import functools
 import itertools
 import logging
@@ -102,6 +103,12 @@ class RunOptions:
     def in_current_directory(cls, settings: RunSettings) -> RunOptions:
         """For a script or a command, which uploads the current directory by default."""
         return cls({"working_dir": Path.cwd(), **settings})
+
+    def for_next_submission(self) -> RunOptions:
+        """The same settings without another check. Their variables are read again."""
+        options = copy.copy(self)
+        vars(options).pop("variables", None)
+        return options
 
     @property
     def uploads_directory(self) -> bool:

@@ -56,7 +56,7 @@ class Upload:
 
     def __init__(self, plan: Mapping[str, object], files: Files, tree: Tree, command: str = "") -> None:
         self._command = command
-        self._tree = tree = without_sources(tree, files)
+        self._tree = tree = without_sources(tree, sources_in_tree(files))
         self._files: dict[str, bytes | Path] = {
             **libraries.task_package(),
             task_entry.PLAN: json.dumps(plan).encode(),
@@ -185,15 +185,14 @@ def size_of(content: bytes | Path) -> int:
     return content.stat().st_size if isinstance(content, Path) else len(content)
 
 
-def _sources_in_tree(files: Files) -> dict[str, SourceFile]:
+def sources_in_tree(files: Files) -> dict[str, SourceFile]:
     """The sources of modules, by their names in the working directory."""
     below = ((path.removeprefix("code/"), content) for path, content in files.items() if path.startswith("code/"))
     return {name: content for name, content in below if isinstance(content, SourceFile)}
 
 
-def without_sources(tree: Tree, files: Files) -> Tree:
-    """The tree without the modules whose sources are among `files`, and without packages that would hide those."""
-    names = _sources_in_tree(files).keys()
+def without_sources(tree: Tree, names: Collection[str]) -> Tree:
+    """The tree without the sources of these modules, and without packages that would hide those."""
     if not names:
         return tree
     replaced = {*names, *(f"{name.removesuffix('.py')}/__init__.py" for name in names)}
@@ -206,7 +205,7 @@ def without_sources(tree: Tree, files: Files) -> Tree:
 
 def differing_sources(root: Path, files: Files) -> Iterator[str]:
     """The names of the modules whose files in the working directory are not what is uploaded."""
-    for name, source in _sources_in_tree(files).items():
+    for name, source in sources_in_tree(files).items():
         try:
             is_same = (root / name).read_bytes() == source
         except OSError:

@@ -57,7 +57,7 @@ def project(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.syspath_prepend(tmp_path)
     monkeypatch.setenv("KEPT_SECRET", "first")
-    monkeypatch.setattr(kept_workers.KeptWorker, "submit", lambda *given: given[-2]())
+    monkeypatch.setattr(kept_workers.KeptWorker, "submit", lambda *given: given[-3])
     importlib.invalidate_caches()
     made = Project(tmp_path)
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from orch.sdk.function.function_runs import prepare
+from orch.sdk.function.function_runs import checked_options
 from orch.sdk.launch.pins import caller_versions
 from tests.support.projects import write
 
@@ -20,7 +20,7 @@ def installed(tmp_path, monkeypatch):
 
 
 def pip_of(**settings):
-    return prepare(settings)[0].settings["pip"]
+    return checked_options(settings).settings["pip"]
 
 
 @pytest.mark.parametrize(
