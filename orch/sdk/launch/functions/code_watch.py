@@ -11,6 +11,7 @@ import pickle
 import sys
 import types
 from collections.abc import Iterable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import Any, final
 
@@ -29,8 +30,9 @@ _DERIVED = (
 )  # fmt: skip
 """Starts of the attributes that Python and libraries derive from a class's definition, some of them at first use."""
 _LARGE_BYTES = 1 << 20
-_MAX_TAGGED_BYTES = 1 << 30
-"""OpenSSL takes less than 2 GiB at once."""
+_BLOCK_BYTES = 4 << 20
+_MAX_THREADS = 4
+"""A few cores read as fast as the memory can deliver."""
 _KEY = os.urandom(16)
 
 
@@ -45,8 +47,11 @@ class _Digest:
         if len(view) < _LARGE_BYTES:
             self.hash.update(view)
             return
-        for start in range(0, len(view), _MAX_TAGGED_BYTES):
-            self.hash.update(_tag(view[start : start + _MAX_TAGGED_BYTES]))
+        blocks = [view[start : start + _BLOCK_BYTES] for start in range(0, len(view), _BLOCK_BYTES)]
+        threads = min(len(blocks), os.process_cpu_count() or 1, _MAX_THREADS)
+        with ThreadPoolExecutor(threads, "orch-watch") as pool:
+            for tag in (pool.map if threads > 1 else map)(_tag, blocks):
+                self.hash.update(tag)
 
 
 def _tag(data: memoryview) -> bytes:
