@@ -235,7 +235,7 @@ def store(values: Sequence[bytes | bytearray]) -> str:
     return store_blocks(sum(map(len, values)), lambda: values)
 
 
-def store_blocks(size: int, blocks: Callable[[], Iterable[bytes | bytearray]]) -> str:
+def store_blocks(size: int, blocks: Callable[[], Iterable[bytes | bytearray | memoryview]]) -> str:
     """As `store`, for content that need not fit in memory. Each attempt calls `blocks`."""
     return _until_accepted("the upload of results", lambda: _send("results.sock", size, blocks())).decode()
 
@@ -253,7 +253,7 @@ def ask_node(action: str, **arguments: object) -> Any:
     return json.loads(_until_accepted(f'the request "{action.replace("_", " ")}"', attempt))
 
 
-def _send(name: str, size: int, values: Iterable[bytes | bytearray]) -> tuple[int, bytes]:
+def _send(name: str, size: int, values: Iterable[bytes | bytearray | memoryview]) -> tuple[int, bytes]:
     if sys.platform == "win32":
         raise NotImplementedError
     with socket.socket(socket.AF_UNIX) as connection:

@@ -59,7 +59,7 @@ class Servers:
             raise Forbidden("Permission denied")
         if path == "/v1/calls/close" or len(self.jobs[job]) == self.calls_per_job:
             return SimpleNamespace(data={"Call": None})
-        self.jobs[job].append(heads.join(b64decode(body["Arguments"]), self.blobs.__getitem__))
+        self.jobs[job].append(heads.join(b64decode(body["Arguments"]), lambda name: [self.blobs[name]]))
         return SimpleNamespace(data={"Call": len(self.jobs[job]) - 1})
 
     def start(self):
@@ -70,7 +70,7 @@ class Servers:
     def submit(self, *fingerprints, arguments=b"a"):
         """The fingerprint before the start of a job, and afterwards."""
         identify = iter(fingerprints * 10).__next__
-        call = self.worker.submit("f", arguments, [], identify, self.start)
+        call = self.worker.submit("f", arguments, [], identify(), identify, self.start)
         return call.id, call.position
 
 
@@ -158,6 +158,6 @@ def test_a_call_that_is_sent_again_after_an_outage_keeps_its_key(servers, monkey
     monkeypatch.setattr(retries, "PAUSE_SECONDS", 0)
     outage = Unavailable("no leader")
     client = ScriptedClient(outage, {"Call": 4})
-    assert servers.worker.submit("f", b"a", [], lambda: "a", lambda: JobHandle(client, "job")).position == 4
+    assert servers.worker.submit("f", b"a", [], "a", lambda: "a", lambda: JobHandle(client, "job")).position == 4
     (first, _), (second, _) = client.sent
     assert first == second

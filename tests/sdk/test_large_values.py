@@ -63,7 +63,7 @@ def test_results_share_blobs_and_the_blob_route_serves_each_result(running, remo
     assert len(outcomes) == len(sizes)
     for outcome in outcomes:  # as release 0.3.0 reads results
         assert len(outcome.head) < 200
-        data = heads.join(outcome.head, lambda name: b"".join(client.read(f"/v1/blob/{name}", job=run.id)))
+        data = heads.join(outcome.head, lambda name: client.read(f"/v1/blob/{name}", job=run.id))
         assert pickle.loads(data) == expected[outcome.call]
 
 

@@ -169,7 +169,7 @@ class Bench:
 
     def value(self, call=0):
         """A call's value, or its traceback."""
-        data = heads.join(self.outcomes[call].head, self.blobs.__getitem__)
+        data = heads.join(self.outcomes[call].head, lambda name: [self.blobs[name]])
         return data.decode() if self.outcomes[call].is_error else pickling.loads(data)
 
     def _write(self, entries):

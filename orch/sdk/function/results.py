@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import functools
-import io
 import logging
 import math
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -122,33 +121,33 @@ class OutcomeReader:
         """The outcomes of a run without a call log, with the results first. They have no `head`."""
         return result_blobs.outcomes(self._get("/v1/blobs"))
 
-    def _blob(self, reference: str) -> bytes:
+    def _blob(self, reference: str) -> Iterable[bytes]:
         name, *span = reference.split(".")
         if not span:
-            return self._whole_blob(name)
+            return self._download(name)
         if name not in self._shared_blob:
-            self._shared_blob = {name: self._whole_blob(name)}
+            self._shared_blob = {name: b"".join(self._download(name))}
         start, end = map(int, span)
-        return self._shared_blob[name][start:end]
+        return [self._shared_blob[name][start:end]]
 
-    def _whole_blob(self, name: str) -> bytes:
+    def _download(self, name: str) -> Iterator[bytes]:
         from orch.common.run_data.transfer import read_content
         from orch.sdk.client.run_data import blob_content  # a program that only runs jobs need not import the store
         from orch.sdk.launch.transfers import Meter, open_store
 
         job = (self.namespace, self.job_id)
         content = blob_content(self.client, job, name)
-        buffer = io.BytesIO()
         outage_seconds = min(RETRY_SECONDS, self.deadline - time.monotonic())
         with open_store(self.client, job, outage_seconds) as remote, Meter("Downloading", content.size) as meter:
             for part in read_content(remote, content):
-                meter.advance(buffer.write(part))
-        return buffer.getvalue()
+                meter.advance(len(part))
+                yield part
 
     def _data(self, outcome: Outcome) -> bytes:
         name = f"{'error' if outcome.is_error else 'result'}-{outcome.call}"
         try:
-            return heads.join(outcome.head or self._blob(result_blobs.name_of(outcome)), self._blob)
+            head = outcome.head or b"".join(self._blob(result_blobs.name_of(outcome)))
+            return heads.join(head, self._blob)
         except ValueError as error:
             raise OrchError(f"{name} of job {self.job_id!r} is damaged: {error}") from None
         except DataLost as error:

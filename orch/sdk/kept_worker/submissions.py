@@ -7,11 +7,12 @@ import functools
 import itertools
 import secrets
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import Final, NamedTuple
 
 from orch.model.errors import NotFound, OrchError, UserError
-from orch.model.run_data.names import argument_part
+from orch.model.run_data.names import PART_BYTES, argument_part
 from orch.model.runs.calls import INLINE_ARGUMENT_BYTES, MAX_BATCH
 from orch.sdk.client import api
 from orch.sdk.jobs.handle import JobHandle
@@ -118,5 +119,9 @@ def _store(
         arguments = LargeArguments(cut(arguments))
     own = [part for part in dict.fromkeys(arguments.parts) if part not in shared]
     names = {**shared, **{part: argument_part(key, number) for number, part in enumerate(own)}}
-    put_blobs(job, {names[part]: part.data for part in own}, deadline)
-    return heads.in_parts([(names[part], part.data) for part in arguments.parts])
+    make_head = functools.partial(heads.in_parts, [(names[part], part.data) for part in arguments.parts])
+    with ThreadPoolExecutor(1, "orch-checksum") as pool:
+        # The upload waits for the servers' disks, which leaves time for the checksum of large arguments.
+        head = pool.submit(make_head).result if len(arguments) > PART_BYTES else make_head
+        put_blobs(job, {names[part]: part.data for part in own}, deadline)
+        return head()

@@ -7,7 +7,8 @@ ends with `@NAME`: the blob of a manifest that has those files below the call's 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Callable, Iterator, Sequence
+import io
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 CANCELLED = "the call was cancelled"
 """The error of a call that its caller has cancelled."""
@@ -15,16 +16,13 @@ _PREFIX = "part-"
 _FILES = b" @"
 
 
-def _checksum(data: bytes | bytearray) -> str:
-    return _PREFIX + hashlib.sha256(data).hexdigest()
-
-
 def inline(data: bytes | bytearray) -> bytes:
-    return f"{_checksum(data)}\n".encode() + data
+    return f"{_PREFIX}{hashlib.sha256(data).hexdigest()}\n".encode() + data
 
 
-def stored(data: bytes | bytearray, blob: str) -> bytes:
-    return f"{_checksum(data)} {blob}\n".encode()
+def stored(sha256: str, blob: str) -> bytes:
+    """The head of the data with this digest."""
+    return f"{_PREFIX}{sha256} {blob}\n".encode()
 
 
 def in_parts(blobs: Sequence[tuple[str, bytes | memoryview]]) -> bytes:
@@ -32,7 +30,7 @@ def in_parts(blobs: Sequence[tuple[str, bytes | memoryview]]) -> bytes:
     digest = hashlib.sha256()
     for _, content in blobs:
         digest.update(content)
-    return f"{_PREFIX}{digest.hexdigest()} {' '.join(name for name, _ in blobs)}\n".encode()
+    return stored(digest.hexdigest(), " ".join(name for name, _ in blobs))
 
 
 def with_files(head: bytes, blob: str) -> bytes:
@@ -67,6 +65,9 @@ def parts(head: bytes, get_all: Callable[[Sequence[str]], Iterator[bytes]]) -> I
         raise ValueError("the stored data does not match its checksum")
 
 
-def join(head: bytes, get: Callable[[str], bytes]) -> bytes:
-    """The data of a head. Raises: ValueError if it is damaged."""
-    return b"".join(parts(head, lambda names: map(get, names)))
+def join(head: bytes, get: Callable[[str], Iterable[bytes]]) -> bytes:
+    """The data of a head. `get` gives a blob in pieces, which are checked as they come. Raises: ValueError."""
+    buffer = io.BytesIO()
+    for part in parts(head, lambda names: (piece for name in names for piece in get(name))):
+        buffer.write(part)
+    return buffer.getvalue()

@@ -8,16 +8,17 @@ rejects fails, although the function has returned.
 from __future__ import annotations
 
 import base64
+import hashlib
 import sys
 
-from ..node_api import Rejected, store
+from ..node_api import Rejected, store_blocks
 from ..redaction import OF_RUN
 from . import heads
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     import os
-    from collections.abc import Mapping
+    from collections.abc import Iterator, Mapping, Sequence
 
     from ..items.spool import Spool
 
@@ -56,6 +57,17 @@ def split_error(data: bytes | bytearray) -> tuple[bytes | bytearray, str, bytes]
 def _has_secret(data: bytes) -> bool:
     text = data.decode(errors="ignore")
     return OF_RUN.text(text) != text
+
+
+def _hashed_blocks(values: Sequence[bytes | bytearray], *, into: dict[int, str]) -> Iterator[memoryview]:
+    """Each block is hashed while the node works on it. `into` gets the digest of each value, by its position."""
+    for number, value in enumerate(values):
+        digest = hashlib.sha256()
+        for start in range(0, len(value), BLOB_BYTES):
+            block = memoryview(value)[start : start + BLOB_BYTES]
+            yield block
+            digest.update(block)
+        into[number] = digest.hexdigest()
 
 
 def _files_error(cause: BaseException) -> str:
@@ -151,8 +163,10 @@ class Outcomes:
             return
         self._unstored = []
         self._unstored_bytes = 0
+        values = [data for _, data in unstored]
+        digests: dict[int, str] = {}
         try:
-            blob = store([data for _, data in unstored])
+            blob = store_blocks(sum(map(len, values)), lambda: _hashed_blocks(values, into=digests))
         except Rejected as rejection:
             reason = heads.inline(f"the return value cannot be stored: {rejection}\n".encode())
             for outcome, _ in unstored:
@@ -160,10 +174,10 @@ class Outcomes:
                 self._finish({**outcome, "IsError": True}, reason)
             return
         start = 0
-        for outcome, data in unstored:
+        for number, (outcome, data) in enumerate(unstored):
             end = start + len(data)
             place = blob if len(unstored) == 1 else f"{blob}.{start}.{end}"
-            self._finish(outcome, heads.stored(data, place))
+            self._finish(outcome, heads.stored(digests[number], place))
             start = end
 
     def _finish(self, outcome: dict[str, object], head: bytes) -> None:

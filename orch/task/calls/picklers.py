@@ -16,7 +16,7 @@ from typing import Any
 
 import cloudpickle
 
-from .pickling import WARNINGS, cached, exception, global_generator, trailer, undecorated
+from .pickling import WARNINGS, Pieces, cached, exception, global_generator, trailer, undecorated
 from .standin import LocalFunction, by_name, is_named
 
 CACHED = type(functools.cache(abs))
@@ -73,14 +73,17 @@ def dumps(value: object) -> bytes:
     return buffer.getvalue()
 
 
-def dumps_result(value: object) -> bytes:
-    """A pickle, and if needed a trailer with warnings and definitions, which a plain unpickler does not read."""
-    buffer = io.BytesIO()
+def dumps_result(value: object) -> list[bytes | memoryview]:
+    """A pickle, and if needed a trailer with warnings and definitions, which a plain unpickler does not read.
+
+    The pieces refer to the large buffers of the value.
+    """
+    buffer = Pieces()
     pickler = _ResultPickler(buffer)
     pickler.dump(value)
     if WARNINGS or pickler.uploaded:
         buffer.write(trailer(_definitions(frozenset(pickler.uploaded))))
-    return buffer.getvalue()
+    return buffer.pieces
 
 
 class _Exception:
@@ -94,11 +97,11 @@ class _Exception:
 
 
 def dumps_exception(error: BaseException) -> bytes:
-    """As `dumps_result`."""
+    """As `dumps_result`, in one piece."""
     kind: Any = type(error)
     pickles_itself = kind.__reduce__ is not BaseException.__reduce__ or kind.__reduce_ex__ is not object.__reduce_ex__
     has_own_init = isinstance(kind.__init__, types.FunctionType)
-    return dumps_result(_Exception(error) if has_own_init and not pickles_itself else error)
+    return b"".join(dumps_result(_Exception(error) if has_own_init and not pickles_itself else error))
 
 
 def _is_uploaded(module: object) -> bool:
@@ -110,7 +113,7 @@ def _is_uploaded(module: object) -> bool:
 class _ResultPickler(Pickler):
     """Notes the classes and functions of uploaded modules, which it pickles by name."""
 
-    def __init__(self, file: io.BytesIO) -> None:
+    def __init__(self, file: Pieces) -> None:
         super().__init__(file)
         self.uploaded: set[tuple[str, str]] = set()
 

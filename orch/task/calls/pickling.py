@@ -114,6 +114,19 @@ class Unpickler(pickle.Unpickler):
         return known
 
 
+class Pieces:
+    """A pickler's file. A pickler writes each large buffer separately, without copying the buffer."""
+
+    def __init__(self) -> None:
+        self.pieces: list[bytes | memoryview] = []
+        self.size = 0
+
+    def write(self, data: bytes | bytearray | pickle.PickleBuffer) -> None:
+        piece = data if isinstance(data, bytes) else pickle.PickleBuffer(data).raw()
+        self.pieces.append(piece)
+        self.size += len(piece)
+
+
 class _PlainPickler(pickle.Pickler):
     """`pickle` handles numbers, text, bytes and the built-in containers without asking for a reducer."""
 
@@ -121,16 +134,16 @@ class _PlainPickler(pickle.Pickler):
         raise pickle.PicklingError
 
 
-def dumps_plain(value: object) -> bytes | None:
+def dumps_plain(value: object) -> list[bytes | memoryview] | None:
     """What `picklers.dumps_result` returns for plain data; None if the result needs that function."""
-    buffer = io.BytesIO()
+    buffer = Pieces()
     try:
         _PlainPickler(buffer, pickle.HIGHEST_PROTOCOL).dump(value)
     except (pickle.PicklingError, RecursionError):
         return None
     if WARNINGS:
         buffer.write(trailer(b""))
-    return buffer.getvalue()
+    return buffer.pieces
 
 
 def trailer(definitions: bytes) -> bytes:

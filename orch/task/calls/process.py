@@ -14,7 +14,7 @@ import socket
 import struct
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from .. import exception_report
 from ..environment import AUTO_SIGNAL, KILL_SIGNAL
@@ -100,7 +100,7 @@ def describe(error: BaseException) -> bytes:
     return with_exception(text, exception_report.summary(error), pickled_exception(error))
 
 
-def attempt(program: Program, number: int) -> tuple[bytes, bytes]:
+def attempt(program: Program, number: int) -> tuple[bytes, Sequence[bytes | memoryview]]:
     try:
         args, kwargs = program.arguments(number)
         value = program.awaited(program.function(*program.state, *args, **kwargs))
@@ -110,7 +110,7 @@ def attempt(program: Program, number: int) -> tuple[bytes, bytes]:
             kind = type(error) if type(error).__name__ == "PicklingError" else TypeError
             raise kind(f"the return value cannot be pickled: {error}") from None
     except BaseException as error:
-        return ERROR, describe(error)
+        return ERROR, [describe(error)]
     return RESULT, data
 
 
@@ -129,11 +129,13 @@ def serve(connection: socket.socket, reports_imports: bool) -> None:
     """Make the calls that the worker asks for, until it closes the connection."""
     pid, before = os.getpid(), environment() if reports_imports else None
 
-    def send(kind: bytes, data: bytes = b"") -> None:
-        if os.getpid() == pid:  # not a process that the call forked, and let return
-            connection.sendall(HEADER.pack(kind, len(data)) + data[:COPIED_BYTES])
-            if len(data) > COPIED_BYTES:
-                connection.sendall(memoryview(data)[COPIED_BYTES:])
+    def send(kind: bytes, pieces: Sequence[bytes | memoryview] = ()) -> None:
+        if os.getpid() != pid:  # a process that the call forked, and let return
+            return
+        size = sum(map(len, pieces))
+        message = [HEADER.pack(kind, size), *pieces]
+        for piece in message if size > COPIED_BYTES else [b"".join(message)]:
+            connection.sendall(piece)
 
     from .program import Program
 
@@ -143,7 +145,7 @@ def serve(connection: socket.socket, reports_imports: bool) -> None:
     try:
         program = Program()
     except BaseException as error:
-        return send(UNUSABLE, describe(error))
+        return send(UNUSABLE, [describe(error)])
     send(READY)
     is_first = True
     while os.getpid() == pid and (request := connection.recv(HEADER.size, socket.MSG_WAITALL)):
@@ -152,7 +154,7 @@ def serve(connection: socket.socket, reports_imports: bool) -> None:
         is_first = False
         outcome = attempt(program, number)
         if before is not None and environment() == before:  # else the call may configure a library before its import
-            send(IMPORTED, preloadable())
+            send(IMPORTED, [preloadable()])
         before = None
         flush()
         send(*outcome)

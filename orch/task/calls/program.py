@@ -127,8 +127,8 @@ class Program:
             return loads(record)
         return _load_last("pieces", SPAN.iter_unpack(record[1:]), record[0])
 
-    def pickled(self, value: object) -> bytes:
-        """The result of a call. Only the first result of a process has the warnings."""
+    def pickled(self, value: object) -> list[bytes | memoryview]:
+        """The pieces of a call's result. Only the first result of a process has the warnings."""
         data = dumps_plain(value)
         if data is None:
             with late_imports.importing():

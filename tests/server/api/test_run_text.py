@@ -22,7 +22,7 @@ def test_failures_are_equal_if_their_whole_messages_differ_only_in_numbers():
         groups.add(failure(call, "any text", exception=f"ValueError: item {call}\nat 0x7f{call}a"))
     groups.add(failure(30, "any text", exception="ValueError: item 1\nelsewhere"))
     groups.add(failure(31, "any text", exception="KeyError: 'a'", attempt=1))
-    groups.add(Outcome(call=32, is_error=True, head=heads.stored(b"large", "blob")))
+    groups.add(Outcome(call=32, is_error=True, head=heads.in_parts([("blob", b"large")])))
     groups.add(Outcome(call=33, head=heads.inline(b"a result")))
     groups.add(failure(34, "earlier output\ntimed out\n"))
     first, second, third, fourth = groups.largest()

@@ -70,7 +70,7 @@ def test_an_outcome_deletes_the_arguments_of_its_call_even_if_the_next_call_has_
     wait_until(lambda: len(records(single, "arguments")) == 3)
     server = single.parts.server
     owner = stored.owner_of(server.state(), JOB)
-    assert heads.join(head, lambda name: single.do(server.run_data.read(owner, name))) == arguments
+    assert heads.join(head, lambda name: [single.do(server.run_data.read(owner, name))]) == arguments
     finish(single, 1)
     wait_until(lambda: stored.usage(server.state())["default"] < 1000)
 

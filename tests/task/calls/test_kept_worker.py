@@ -1,5 +1,6 @@
 """The rules of a kept worker, each with a real worker."""
 
+import hashlib
 import os
 import pickle
 import signal
@@ -104,10 +105,10 @@ node_api.find = get
 """
     bench.start_kept(function("number"))
     assert (
-        result(bench, None, head=heads.stored(data, "lost"))
+        result(bench, None, head=heads.in_parts([("lost", data)]))
         == "the arguments cannot be read: blob lost is not stored\n"
     )
-    assert result(bench, None, head=heads.stored(data, "arguments")) == 7
+    assert result(bench, None, head=heads.in_parts([("arguments", data)])) == 7
 
 
 def test_a_log_that_cannot_be_written_fails_no_call(bench):
@@ -131,7 +132,8 @@ tracemalloc.start()
 import atexit; atexit.register(lambda pid=os.getpid(): pid == os.getpid() and print(tracemalloc.get_traced_memory()[1]))
 """
     bench.start_kept(function("len(number)"))
-    assert result(bench, None, head=heads.stored(data, " ".join(map(str, range(65))))) == 64 * len(part)
+    head = heads.stored(hashlib.sha256(data).hexdigest(), " ".join(map(str, range(65))))
+    assert result(bench, None, head=head) == 64 * len(part)
     bench.dismiss()
     assert bench.finish() == 0 and int(bench.stdout) < 16 * len(part)
     assert (bench.local / "lib/orch_calls/arguments").stat().st_size == 0

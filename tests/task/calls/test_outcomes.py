@@ -76,7 +76,7 @@ class Store:
 def store(tmp_path, monkeypatch):
     made = Store()
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(outcomes, "store", made.store)
+    monkeypatch.setattr(outcomes, "store_blocks", lambda size, blocks: made.store(blocks()))
     monkeypatch.setattr(item_outcomes, "store", made.store)
     monkeypatch.setattr(item_outcomes, "store_blocks", lambda size, blocks: made.store(blocks()))
     return made
@@ -176,6 +176,7 @@ def test_a_pipe_among_the_outputs_is_left_out(store):
         ([5000, 1, 6000], False, 1 << 40, 1, []),
         ([5000, 1, 6000], False, 7000, 0, [0, 2]),
         ([5000, outcomes.BLOB_BYTES], False, 7000, 1, [1]),
+        ([5000, 2 * outcomes.BLOB_BYTES + 1], False, 1 << 40, 2, []),
     ],
 )
 def test_a_call_fails_if_its_value_is_rejected(store, sizes, is_error, limit, blobs, failed):
@@ -183,11 +184,11 @@ def test_a_call_fails_if_its_value_is_rejected(store, sizes, is_error, limit, bl
     unreported = outcomes.Outcomes()
     for call, size in enumerate(sizes):
         unreported.add(call, bytes([call]) * size, is_error=is_error)
-    assert unreported.is_full == (max(sizes) == outcomes.BLOB_BYTES)
+    assert unreported.is_full == (max(sizes) >= outcomes.BLOB_BYTES)
     rows = sorted(unreported.report(), key=lambda row: row["Call"])
     assert ([row["Call"] for row in rows if row["IsError"]], len(store.blobs)) == (failed, blobs)
     for row, size in zip(rows, sizes, strict=True):
-        data = heads.join(b64decode(row["Head"]), store.value_blob)
+        data = heads.join(b64decode(row["Head"]), lambda name: [store.value_blob(name)])
         is_rejected = row["IsError"] and not is_error
         assert b"cannot be stored" in data if is_rejected else data == bytes([row["Call"]]) * size
 

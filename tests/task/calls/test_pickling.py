@@ -10,11 +10,11 @@ from orch.task.calls import picklers, pickling
 
 @pytest.mark.parametrize("dumps", [pickling.dumps_plain, picklers.dumps_result])
 def test_the_reader_of_a_result_logs_the_tasks_warning(caplog, dumps):
-    assert dumps([1]).endswith(pickle.STOP)
+    assert b"".join(dumps([1])).endswith(pickle.STOP)
     warning = f"globals differ: {uuid.uuid4()}"  # each warning is logged only once in a process
     pickling.WARNINGS.append(warning)
     try:
-        data = dumps([1])
+        data = b"".join(dumps([1]))
     finally:
         pickling.WARNINGS.clear()
     assert (pickling.loads(data), caplog.messages) == ([1], [warning])
@@ -23,3 +23,11 @@ def test_the_reader_of_a_result_logs_the_tasks_warning(caplog, dumps):
 @pytest.mark.parametrize("package", ["orch_task", "orch.task"])
 def test_a_pickle_may_name_the_package_as_a_task_or_a_caller_does(package):
     assert pickling.loads(f"c{package}.calls.pickling\nimported\n.".encode()) is pickling.imported
+
+
+@pytest.mark.parametrize("dumps", [pickling.dumps_plain, picklers.dumps_result])
+def test_a_large_buffer_of_a_result_is_not_copied(dumps):
+    value = bytearray(1 << 20)
+    pieces = dumps(["a", value, 1])
+    assert any(getattr(piece, "obj", None) is value for piece in pieces)
+    assert pickling.loads(b"".join(pieces)) == ["a", value, 1]

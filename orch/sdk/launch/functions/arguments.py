@@ -9,13 +9,13 @@ from __future__ import annotations
 
 import io
 import itertools
-import pickle
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final, final
 
 from orch.core.run_data.chunks import digest_of
 from orch.task.calls.picklers import LimitedBuffer, Pickler
+from orch.task.calls.pickling import Pieces
 from orch.task.calls.program import OFFSET, SPAN
 
 SHARED_BYTES: Final = 2048
@@ -26,20 +26,6 @@ SEARCHED_ITEMS: Final = 64
 CACHED_PICKLES: Final = 16
 
 Call = tuple[tuple[Any, ...], Mapping[str, object]]
-
-
-@final
-class _Pieces:
-    """A pickler's file. A pickler writes each large buffer separately, without copying the buffer."""
-
-    def __init__(self) -> None:
-        self.pieces: list[bytes | memoryview] = []
-        self.size = 0
-
-    def write(self, data: bytes | bytearray | pickle.PickleBuffer) -> None:
-        piece = data if isinstance(data, bytes) else pickle.PickleBuffer(data).raw()
-        self.pieces.append(piece)
-        self.size += len(piece)
 
 
 @final
@@ -58,7 +44,7 @@ class Arguments[P: Pickler]:
 
     def add(self, call: Call) -> list[P]:
         """Returns the picklers that have written the call's objects. Raises: whatever pickling raises."""
-        file = _Pieces()
+        file = Pieces()
         pickler = self._new_pickler(file)
         if self._shared and (identities := tuple(key for key in _objects_of(call) if key in self._shared)):
             first, spans = self._pickle_shared(identities)
@@ -106,13 +92,13 @@ class Arguments[P: Pickler]:
         if identities not in self._pickled:
             if len(self._pickled) == CACHED_PICKLES:
                 self._pickled.popitem()
-            file = _Pieces()
+            file = Pieces()
             pickler = self._new_pickler(file)
             pickler.dump([self._shared[identity] for identity in identities])
             self._pickled[identities] = pickler, self._store(file)
         return self._pickled[identities]
 
-    def _store(self, file: _Pieces) -> bytes:
+    def _store(self, file: Pieces) -> bytes:
         """Move a pickle to the file `pieces`, and return its spans."""
         spans = []
         for piece in file.pieces:

@@ -36,7 +36,7 @@ def test_the_files_are_those_that_git_would_add(tmp_path):
 def test_split_data_is_joined_completely_or_rejected(data):
     assert heads.join(heads.inline(data), {}.__getitem__) == data
     with pytest.raises(ValueError):
-        heads.join(data, lambda name: b"")
+        heads.join(data, lambda name: [])
 
 
 @given(st.binary(max_size=40), st.integers(200, 599), st.data())
