@@ -22,7 +22,12 @@ from benchmarks.sweep.bench import Bench
 from benchmarks.sweep.rows import Elapsed, Row
 
 CALLS_STORED: Final = "orch stores each call and each result durably; Ray keeps them in memory"
-NEW_TASK: Final = f"orch starts a task for the call; {CALLS_STORED}"
+STARTS_TASK: Final = "orch starts a task for the call"
+NEW_TASK: Final = f"{STARTS_TASK}; {CALLS_STORED}"
+NEW_PROCESSES: Final = f"orch starts tasks for the map, and a process for each call; {CALLS_STORED}"
+NEW_WORKERS: Final = f"orch starts tasks for the map; {CALLS_STORED}"
+READS_GLOBAL: Final = f"orch reads the whole global before each call, and Ray misses a write into it; {CALLS_STORED}"
+CHECKS_FILES: Final = f"orch checks each directory before each call, and Ray's task has no files; {CALLS_STORED}"
 KEEP_WARM: Final = "20s"
 Call = Callable[[Any], Any]
 
@@ -85,19 +90,24 @@ def calls(bench: Bench) -> Iterator[Row]:
     for threads in (1, 16):
         yield _calls("a kept call", f"{threads} at once", kept, on_ray, count, threads)
     for mb in bench.sizes(1, 100):
-        for name, call, extra_work in (("a kept call", kept, CALLS_STORED), ("a call", _on_orch(_echo()), NEW_TASK)):
+        for name, call, extra_work, beyond_store in (
+            ("a kept call", kept, CALLS_STORED, ""),
+            ("a call", _on_orch(_echo()), NEW_TASK, STARTS_TASK),
+        ):
             sides = partial(_send_new_array, call, mb), "Ray", partial(_send_new_array, on_ray, mb)
             yield Row(f"{name}, an array in and out", f"{mb} MB", *sides, warms_up=True, extra_work=extra_work)
             sides = sides[0], "data put and get, twice", partial(_put_and_get_twice, bench, mb)
-            yield Row(f"{name}, an array through the store", f"{mb} MB", *sides, warms_up=True)
+            yield Row(f"{name}, an array through the store", f"{mb} MB", *sides, warms_up=True, extra_work=beyond_store)
     for mb in bench.sizes(1, 50):
         lookup = eval("lambda item: item + 0 * int(TABLE[item])", {"TABLE": _noise(mb * MB), "__name__": "__main__"})
         ours = _on_orch(lookup, keep_warm=KEEP_WARM)
-        yield _calls("a kept call with a global array", f"{mb} MB", ours, _on_ray(ray, lookup), 10)
+        row = _calls("a kept call with a global array", f"{mb} MB", ours, _on_ray(ray, lookup), count)
+        yield row._replace(extra_work=READS_GLOBAL)
     for files in bench.sizes(10, 20_000):
         write_project(project := bench.directory(), files, size=2000, per_directory=100)
         ours = _on_orch(_echo(), keep_warm=KEEP_WARM, working_dir=str(project))
-        yield _calls("a kept call with a working_dir", f"{files:,} files", ours, on_ray, 10)
+        row = _calls("a kept call with a working_dir", f"{files:,} files", ours, on_ray, count)
+        yield row._replace(extra_work=CHECKS_FILES)
 
 
 def maps(bench: Bench) -> Iterator[Row]:
@@ -129,13 +139,11 @@ def maps(bench: Bench) -> Iterator[Row]:
     ):
         for count in bench.sizes(small, large):
             sides = partial(map_all, list(range(count)), **options), "Ray", partial(tasks, range(count))
-            yield Row(name, f"{count:,} items", *sides, extra_work=CALLS_STORED)
+            yield Row(name, f"{count:,} items", *sides, extra_work=NEW_WORKERS if "reuse" in options else NEW_PROCESSES)
     for count in bench.sizes(10, 1000):
         arrays = [_noise(200_000) for _ in range(count)]
         sides = partial(map_all, arrays, reuse=True), "Ray", partial(tasks, arrays)
-        yield Row(
-            "map with reuse, items of 200 kB", f"{count:,} items", *sides, is_single=True, extra_work=CALLS_STORED
-        )
+        yield Row("map with reuse, items of 200 kB", f"{count:,} items", *sides, is_single=True, extra_work=NEW_WORKERS)
 
 
 def executor(bench: Bench) -> Iterator[Row]:
