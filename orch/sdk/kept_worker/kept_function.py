@@ -37,7 +37,7 @@ def submit(function: Callable[..., Any], settings: FunctionSettings, owner: Owne
     client = function_runs.client_of(settings)
     worker = owner.worker_for(settings_key(function_runs.with_pinned_pip(settings), client), setup, KeptWorker)
 
-    def build(run: RunOptions) -> tuple[PoolRun, bytes]:
+    def build(run: RunOptions) -> tuple[PoolRun, bytes | memoryview]:
         code, arguments = bundle.pickle_kept_call(
             function,
             call,

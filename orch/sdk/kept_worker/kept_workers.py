@@ -55,7 +55,7 @@ class _Job:
         self._submissions = JointSubmissions(self.lease.job)
         self._reads = JointReads()
 
-    def submit(self, prefix: bytes, arguments: bytes) -> KeptCall | None:
+    def submit(self, prefix: bytes, arguments: bytes | memoryview) -> KeptCall | None:
         """None if the job takes no more calls. Raises: OrchError."""
         job, position = self.lease.job, self._submissions.add(with_prefix(prefix, arguments))
         if position is None:
@@ -78,7 +78,7 @@ class KeptWorker:
     def submit(
         self,
         name: str,
-        arguments: bytes,
+        arguments: bytes | memoryview,
         bindings: Sequence[Binding],
         fingerprint: str,
         identify: Callable[[], str],
@@ -115,7 +115,7 @@ class KeptWorker:
 
     def _start(
         self,
-        arguments: bytes,
+        arguments: bytes | memoryview,
         bindings: Sequence[Binding],
         fingerprint: str,
         identify: Callable[[], str],

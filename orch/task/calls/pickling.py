@@ -14,6 +14,7 @@ import struct
 import sys
 import types
 
+from .buffers import LARGE_BYTES, large_buffer
 from .standin import by_name
 
 TYPE_CHECKING = False
@@ -125,6 +126,17 @@ class Pieces:
         piece = data if isinstance(data, bytes) else pickle.PickleBuffer(data).raw()
         self.pieces.append(piece)
         self.size += len(piece)
+
+    def joined(self) -> bytes | memoryview:
+        """A copy, which later changes to the pickled objects leave alone."""
+        if self.size <= LARGE_BYTES:
+            return b"".join(self.pieces)
+        buffer = large_buffer(self.size)
+        start = 0
+        for piece in self.pieces:
+            buffer[start : start + len(piece)] = piece
+            start += len(piece)
+        return buffer
 
 
 class _PlainPickler(pickle.Pickler):

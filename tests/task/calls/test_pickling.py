@@ -5,7 +5,7 @@ import uuid
 
 import pytest
 
-from orch.task.calls import picklers, pickling
+from orch.task.calls import buffers, picklers, pickling
 
 
 @pytest.mark.parametrize("dumps", [pickling.dumps_plain, picklers.dumps_result])
@@ -31,3 +31,12 @@ def test_a_large_buffer_of_a_result_is_not_copied(dumps):
     pieces = dumps(["a", value, 1])
     assert any(getattr(piece, "obj", None) is value for piece in pieces)
     assert pickling.loads(b"".join(pieces)) == ["a", value, 1]
+
+
+@pytest.mark.parametrize("size", [1 << 20, buffers.LARGE_BYTES + 1])
+def test_joined_pieces_are_a_copy_of_the_pickle(size):
+    value = ["a", bytearray(b"x" * size), 1]
+    pickle.dump(value, file := pickling.Pieces(), 5)
+    data = file.joined()
+    value[1][-1] = 0
+    assert pickle.loads(data) == ["a", b"x" * size, 1]

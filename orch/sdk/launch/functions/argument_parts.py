@@ -41,13 +41,13 @@ class LargeArguments:
         return sum(len(part.data) for part in self.parts)
 
 
-def cut(data: bytes) -> tuple[Part, ...]:
+def cut(data: bytes | memoryview) -> tuple[Part, ...]:
     """Parts that no other call shares. They are views, and not copies."""
     view = memoryview(data)
     return tuple(Part(view[start : start + PART_BYTES]) for start in range(0, len(view), PART_BYTES))
 
 
-def with_prefix(prefix: bytes, data: bytes) -> bytes | LargeArguments:
+def with_prefix(prefix: bytes, data: bytes | memoryview) -> bytes | LargeArguments:
     """The concatenation, without a copy of large data."""
     return prefix + data if len(data) <= PART_BYTES else LargeArguments((*cut(prefix), *cut(data)))
 

@@ -156,7 +156,7 @@ def _marshalled(code: types.CodeType) -> bytes:
 class _Pickler(picklers.Pickler):
     """Notes what it refers to. Only the function's pickler `defines` the names of `__main__`."""
 
-    def __init__(self, file: io.BytesIO | PartWriter, uses: _Uses, *, defines: bool) -> None:
+    def __init__(self, file: io.BytesIO | PartWriter | pickling.Pieces, uses: _Uses, *, defines: bool) -> None:
         super().__init__(file)
         self._uses, self._defines = uses, defines
         self.generators: dict[int, object] = {}
@@ -381,7 +381,7 @@ def pickle_kept_call(
     environment: TaskEnvironment,
     first: modules.FirstSources | None = None,
     earlier: ArgumentUses | None = None,
-) -> tuple[Bundle, bytes]:
+) -> tuple[Bundle, bytes | memoryview]:
     """The input of a kept worker that can make this call, and the call's pickled arguments. Raises: BadRequest."""
     uses = _Uses()
     arguments = _pickled_call(call, uses)
@@ -390,19 +390,19 @@ def pickle_kept_call(
     return _bundle(function, setup, no_arguments, working_dir, environment, uses, first), arguments
 
 
-def pickle_arguments(call: Call) -> tuple[bytes, ArgumentUses]:
+def pickle_arguments(call: Call) -> tuple[bytes | memoryview, ArgumentUses]:
     """A kept call's arguments alone, and what they need of the worker. Raises: BadRequest."""
     uses = _Uses()
     return _pickled_call(call, uses), uses.of_arguments()
 
 
-def _pickled_call(call: Call, uses: _Uses) -> bytes:
-    buffer = io.BytesIO()
+def _pickled_call(call: Call, uses: _Uses) -> bytes | memoryview:
+    buffer = pickling.Pieces()
     try:
         _Pickler(buffer, uses, defines=False).dump(call)
     except Exception as error:  # any class may raise anything while it is pickled
         raise _unpicklable(call, 0, error, uses) from error
-    return buffer.getvalue()
+    return buffer.joined()
 
 
 class ArgumentPickler:
