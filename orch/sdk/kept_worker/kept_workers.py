@@ -21,6 +21,8 @@ from orch.sdk.launch.functions.argument_parts import with_prefix
 from orch.sdk.launch.functions.bindings import FIRST_PREFIX, Binding, NeedsWorker, WorkerBindings
 from orch.sdk.launch.functions.bundle import ArgumentUses, pickled_with_parts
 from orch.sdk.launch.functions.code_watch import CodeWatch
+from orch.sdk.launch.functions.fingerprint import CodeDigest
+from orch.sdk.launch.settings.run_options import RunOptions
 
 log: Final = logging.getLogger("orch.sdk")
 
@@ -35,6 +37,8 @@ class KnownCode(NamedTuple):
 
     watch: CodeWatch
     uses: ArgumentUses
+    run: RunOptions
+    digest: CodeDigest
     fingerprint: str
     bindings: Sequence[Binding]
 
@@ -51,7 +55,7 @@ class _Job:
         self._submissions = JointSubmissions(self.lease.job)
         self._reads = JointReads()
 
-    def submit(self, prefix: bytes, arguments: bytes) -> KeptCall | None:
+    def submit(self, prefix: bytes, arguments: bytes | memoryview) -> KeptCall | None:
         """None if the job takes no more calls. Raises: OrchError."""
         job, position = self.lease.job, self._submissions.add(with_prefix(prefix, arguments))
         if position is None:
@@ -74,16 +78,16 @@ class KeptWorker:
     def submit(
         self,
         name: str,
-        arguments: bytes,
+        arguments: bytes | memoryview,
         bindings: Sequence[Binding],
+        fingerprint: str,
         identify: Callable[[], str],
         start: Callable[[], JobHandle],
     ) -> KeptCall:
-        """Add a call of the function `name`. `identify` gives the fingerprint, and `start` registers a job for it.
+        """Add a call of the function `name`. `start` registers a job, and `identify` takes the fingerprint again.
 
         Raises: OrchError.
         """
-        fingerprint = identify()
         ended = None
         while True:
             with self._lock:
@@ -111,7 +115,7 @@ class KeptWorker:
 
     def _start(
         self,
-        arguments: bytes,
+        arguments: bytes | memoryview,
         bindings: Sequence[Binding],
         fingerprint: str,
         identify: Callable[[], str],

@@ -14,6 +14,7 @@ import struct
 import sys
 import types
 
+from .buffers import LARGE_BYTES, large_buffer
 from .standin import by_name
 
 TYPE_CHECKING = False
@@ -114,6 +115,30 @@ class Unpickler(pickle.Unpickler):
         return known
 
 
+class Pieces:
+    """A pickler's file. A pickler writes each large buffer separately, without copying the buffer."""
+
+    def __init__(self) -> None:
+        self.pieces: list[bytes | memoryview] = []
+        self.size = 0
+
+    def write(self, data: bytes | bytearray | pickle.PickleBuffer) -> None:
+        piece = data if isinstance(data, bytes) else pickle.PickleBuffer(data).raw()
+        self.pieces.append(piece)
+        self.size += len(piece)
+
+    def joined(self) -> bytes | memoryview:
+        """A copy, which later changes to the pickled objects leave alone."""
+        if self.size <= LARGE_BYTES:
+            return b"".join(self.pieces)
+        buffer = large_buffer(self.size)
+        start = 0
+        for piece in self.pieces:
+            buffer[start : start + len(piece)] = piece
+            start += len(piece)
+        return buffer
+
+
 class _PlainPickler(pickle.Pickler):
     """`pickle` handles numbers, text, bytes and the built-in containers without asking for a reducer."""
 
@@ -121,16 +146,16 @@ class _PlainPickler(pickle.Pickler):
         raise pickle.PicklingError
 
 
-def dumps_plain(value: object) -> bytes | None:
+def dumps_plain(value: object) -> list[bytes | memoryview] | None:
     """What `picklers.dumps_result` returns for plain data; None if the result needs that function."""
-    buffer = io.BytesIO()
+    buffer = Pieces()
     try:
         _PlainPickler(buffer, pickle.HIGHEST_PROTOCOL).dump(value)
     except (pickle.PicklingError, RecursionError):
         return None
     if WARNINGS:
         buffer.write(trailer(b""))
-    return buffer.getvalue()
+    return buffer.pieces
 
 
 def trailer(definitions: bytes) -> bytes:
