@@ -9,6 +9,7 @@ from contextlib import suppress
 from typing import Final, TypeAlias
 
 from orch.common.interfaces import Driver, NetworkSpec, TaskHandle
+from orch.common.platform.tcp_listeners import Listener
 from orch.model.errors import Conflict, NotFound, OrchError
 from orch.model.jobs.job import Task, TaskGroup
 from orch.model.spec.intake.networks import CONTAINER_DRIVERS
@@ -57,8 +58,10 @@ def _on_host(group: TaskGroup, running: Running, host_ip: str, port: int, label:
             elif _publishes(task, handle, label):
                 is_published = True
 
+    owned: set[Listener] = set()
+
     def is_own(address: str) -> bool:
-        return (is_published and address == host_ip) or owns_listener(tasks, address, port)
+        return (is_published and address == host_ip) or owns_listener(tasks, address, port, into=owned)
 
     return _first((host_ip, *LOOPBACK) if tasks else (host_ip,), port, label, is_own)
 

@@ -14,8 +14,11 @@ from orch.common.platform.tcp_listeners import Listener, covering, listeners_on
 from orch.node.processes.task_processes import TaskProcesses
 
 
-def owns_listener(tasks: Sequence[TaskProcesses], address: str, port: int) -> bool:
-    """Whether a connection to the address reaches a socket of these tasks, and cannot reach any other socket."""
+def owns_listener(tasks: Sequence[TaskProcesses], address: str, port: int, *, into: set[Listener]) -> bool:
+    """Whether a connection to the address reaches a socket of these tasks, and cannot reach any other socket.
+
+    `into` collects the tasks' sockets, so that a second check does not search the processes for them again.
+    """
     if not LINUX:  # tasks are not isolated there, and other users' sockets cannot be listed
         return any(_listens(pid, address, port) for task in tasks for pid in task.tree())
     listeners = listeners_on(port)
@@ -23,11 +26,12 @@ def owns_listener(tasks: Sequence[TaskProcesses], address: str, port: int) -> bo
     unowned = next(filter(None, by_precedence), None)
     if unowned is None:
         return False
-    for pid in _members(tasks):
-        unowned -= _held_by(pid, unowned)
-        if not unowned:
-            return True
-    return False
+    members = _members(tasks)
+    while unowned := unowned - into:
+        if (pid := next(members, None)) is None:
+            return False
+        into |= _held_by(pid, unowned)
+    return True
 
 
 def _members(tasks: Sequence[TaskProcesses]) -> Iterator[int]:

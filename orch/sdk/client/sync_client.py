@@ -31,7 +31,7 @@ from orch.sdk.client.base import DEFAULT_ADDRESS, TLS, TOKEN_HEADER, Caller, Rep
 from orch.sdk.client.calls import Calls
 from orch.sdk.client.owner import proven_secret
 
-CHUNK: Final = 64 << 10
+CHUNK: Final = 256 << 10
 IDLE_CONNECTIONS: Final = 32
 _PROVEN: Final[WeakKeyDictionary[http.client.HTTPConnection, str]] = WeakKeyDictionary()
 """The owner's secret, for each connection whose server has proved that it knows the secret."""
@@ -101,15 +101,22 @@ class Client(Caller, Calls):
         if self.token:
             return self.token
         with closing(self.connect(self.timeout)) as connection:
-            try:
-                return self._owner_secret(connection)
-            except (OSError, http.client.HTTPException) as error:
-                raise self.broken(error) from error
+            return self._token_for(connection)
+
+    def _token_for(self, connection: http.client.HTTPConnection) -> str:
+        """The owner's secret, if the server proves on this new connection that it has it. Raises: OrchError."""
+        try:
+            return self._owner_secret(connection)
+        except (OSError, http.client.HTTPException) as error:
+            raise self.broken(error) from error
 
     def headers(self) -> dict[str, str]:
         """The headers for a request that the caller sends at once, on a connection of its own. Raises: OrchError."""
+        return self._headers_with(self.current_token())
+
+    def _headers_with(self, token: str) -> dict[str, str]:
         headers = super().headers()
-        return {**headers, TOKEN_HEADER: token} if (token := self.current_token()) else headers
+        return {**headers, TOKEN_HEADER: token} if token else headers
 
     def _owner_secret(self, connection: http.client.HTTPConnection) -> str:
         """Called for a new connection. A task that uses its API socket has an identity of its own."""

@@ -6,7 +6,7 @@ import asyncio
 import socket
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from typing import Final, Protocol
 
 import aiohttp
@@ -17,6 +17,7 @@ from orch.model import responses
 from orch.model.errors import BadRequest, Conflict, Forbidden, NotFound, OrchError, SystemFailure
 from orch.sdk.client import api
 from orch.sdk.client.async_client import connector_of
+from orch.sdk.client.standing_proof import StandingProof
 from orch.sdk.client.sync_client import Client, error_of
 
 CHUNK: Final = 256 << 10
@@ -84,9 +85,9 @@ def forward(
     if alloc["ClientStatus"] not in ("pending", "running"):
         raise Conflict(f"the allocation is {alloc['ClientStatus']}, not running")
     _check_permission(client, alloc["ID"])
-    with _listen(ports[label], local_port) as listener:
+    with _listen(ports[label], local_port) as listener, closing(StandingProof(client)) as proof:
         address = f"{LOOPBACK}:{listener.getsockname()[1]}"
-        relay = _Relay(client, label, target or (lambda: alloc["ID"]), report)
+        relay = _Relay(client, proof, label, target or alloc["ID"], report)
         loop, stop = new_loop(), asyncio.Event()
         thread = threading.Thread(target=loop.run_until_complete, args=(relay.serve(listener, stop),), daemon=True)
         thread.start()
@@ -141,9 +142,12 @@ async def only_upgrade(request: aiohttp.ClientRequest, handler: aiohttp.ClientHa
 
 
 class _Relay:
-    """Opens one websocket for each local connection."""
+    """Opens one websocket for each local connection. `target` is an allocation's ID, or asks the servers for one."""
 
-    def __init__(self, client: Client, label: str, target: Callable[[], str], report: Report) -> None:
+    def __init__(
+        self, client: Client, proof: StandingProof, label: str, target: str | Callable[[], str], report: Report
+    ) -> None:
+        self._proof = proof
         self._client, self._label, self._target, self._report = client, label, target, report
         self._tasks: set[asyncio.Task[None]] = set()
 
@@ -169,10 +173,11 @@ class _Relay:
     ) -> None:
         client = self._client
         try:
-            path = client.target(_path(await asyncio.to_thread(self._target)), {"port": self._label})
+            alloc_id = self._target if isinstance(self._target, str) else await asyncio.to_thread(self._target)
+            path = client.target(_path(alloc_id), {"port": self._label})
             name = client.tls.server_name if client.url.scheme == "https" else None
             async with (
-                session.ws_connect(path, headers=client.headers(), server_hostname=name or None) as remote,
+                session.ws_connect(path, headers=self._proof.headers(), server_hostname=name or None) as remote,
                 asyncio.TaskGroup() as directions,
             ):
                 directions.create_task(_upload(reader, remote))

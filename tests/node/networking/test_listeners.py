@@ -30,6 +30,16 @@ def test_only_the_listener_of_a_port_is_found(monkeypatch, address, has_sock_dia
         assert tcp_listeners.listeners_on(port) == [
             (address, os.geteuid(), f"socket:[{os.fstat(server.fileno()).st_ino}]")
         ]
-        assert listeners.owns_listener([TaskProcesses("t", os.getpid())], reached, port)
-        assert not listeners.owns_listener([], reached, port)
+        assert listeners.owns_listener([TaskProcesses("t", os.getpid())], reached, port, into=set())
+        assert not listeners.owns_listener([], reached, port, into=set())
     assert tcp_listeners.listeners_on(port) == []
+
+
+def test_a_second_check_knows_the_socket_but_not_its_successor():
+    owned = set()
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        address = server.getsockname()
+        assert listeners.owns_listener([TaskProcesses("t", os.getpid())], *address, into=owned)
+        assert listeners.owns_listener([], *address, into=owned)
+    with socket.create_server(address):
+        assert not listeners.owns_listener([], *address, into=owned)
