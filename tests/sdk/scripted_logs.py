@@ -1,6 +1,5 @@
 """A job whose logs a test scripts, for the readers that continue after an outage."""
 
-import base64
 
 import orch
 
@@ -21,7 +20,7 @@ def frames(stream):
         if callable(part):
             part()
         else:
-            yield {"File": "main.stdout.0", "Data": base64.b64encode(part)}
+            yield {"File": "main.stdout.0", "Data": part}
 
 
 class LoggingJob:

@@ -1,7 +1,6 @@
 """An attached `orch run` through outages and a revocation."""
 
 import asyncio
-import base64
 import inspect
 import os
 import subprocess
@@ -39,7 +38,7 @@ def test_a_second_stream_delivers_the_rest(again, expected):
     position = LogPosition()
 
     def read(parts):
-        return b"".join(position.new_bytes({"File": file, "Data": base64.b64encode(data)} for file, data in parts))
+        return b"".join(position.new_bytes({"File": file, "Data": data} for file, data in parts))
 
     assert read([("0", b"ab"), ("0", b"cd"), ("1", b"ef")]) == b"abcdef"
     assert read(again) == expected

@@ -1,6 +1,5 @@
 """What a person sees of a job's logs during a wait for its result."""
 
-import base64
 import io
 import sys
 import threading
@@ -41,7 +40,7 @@ def shown(job, positions=None):
 
 
 def frame(file, data):
-    return {"File": file, "Data": base64.b64encode(data)}
+    return {"File": file, "Data": data}
 
 
 def test_both_streams_are_shown_once_and_each_wait_frees_its_place(node_space, monkeypatch):

@@ -117,7 +117,10 @@ class OpenStream(OfAlloc):
 
 
 class LogsRequest(OpenStream):
-    """The log `kind` of a task. `plain`: without frames. `with_spool`: also from the files kept for history."""
+    """The log `kind` of a task. `plain`: without frames. `with_spool`: also from the files kept for history.
+
+    `binary`: the bytes follow each frame, without base64.
+    """
 
     task: str
     kind: str
@@ -126,6 +129,7 @@ class LogsRequest(OpenStream):
     follow: bool
     plain: bool
     with_spool: NotRequired[bool]
+    binary: NotRequired[bool]
 
 
 class FollowFile(OpenStream):

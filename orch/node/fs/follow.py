@@ -12,7 +12,7 @@ from orch.common.platform import disk
 from orch.model.errors import NotFound, UserError
 from orch.model.values import MILLISECOND
 from orch.node.fs.files import AllocFiles
-from orch.node.fs.frames import Frame, Framer
+from orch.node.fs.frames import FRAME_SIZE, Frame, Framer
 
 LOGS: Final = "alloc/logs"
 READ_SIZE: Final = 64 * 1024
@@ -136,9 +136,9 @@ def _begin(size: int, offset: int, origin: Origin) -> int:
     return max(size - offset, 0) if origin == "end" else offset
 
 
-def to_frames(pieces: Iterator[Piece]) -> Iterator[Frame]:
+def to_frames(pieces: Iterator[Piece], size: int = FRAME_SIZE) -> Iterator[Frame]:
     """Pieces as API frames, with a heartbeat for each idle second. A frame's offset is that of its end."""
-    framer = Framer(now=time.monotonic_ns(), window=WINDOW)
+    framer = Framer(now=time.monotonic_ns(), frame_size=size, window=WINDOW)
     for piece in pieces:
         if piece.data or piece.event:
             yield from framer.send(piece.file, piece.offset + len(piece.data), piece.data, piece.event)

@@ -12,6 +12,8 @@ import msgspec
 from orch.model.values import MILLISECOND, SECOND
 
 FRAME_SIZE: Final = 64 * 1024
+BINARY_FRAME_SIZE: Final = 256 * 1024
+"""`FRAME_SIZE` is Nomad's. Binary frames are larger, because each frame passes between several threads."""
 BATCH_WINDOW: Final = 200 * MILLISECOND
 HEARTBEAT: Final = SECOND
 
@@ -27,7 +29,16 @@ class Frame(NamedTuple):
     def encoded(self) -> bytes:
         """The frame's JSON, with the data in base64. Empty fields are left out."""
         fields = {"Offset": self.offset, "Data": self.data, "File": self.file, "FileEvent": self.event}
-        return msgspec.json.encode({name: value for name, value in fields.items() if value})
+        return _json_of(fields)
+
+    def binary(self) -> bytes:
+        """The frame's JSON with the size of the data, and then the data itself (`sdk/client/log_frames.py`)."""
+        fields = {"Size": len(self.data), "File": self.file, "FileEvent": self.event}
+        return _json_of(fields) + self.data
+
+
+def _json_of(fields: dict[str, object]) -> bytes:
+    return msgspec.json.encode({name: value for name, value in fields.items() if value})
 
 
 @final

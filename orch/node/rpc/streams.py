@@ -18,6 +18,7 @@ from orch.common.protocols import to_node
 from orch.common.rpc.streams import PART_BYTES
 from orch.model.errors import BadRequest, DriverError, NotFound, SystemFailure
 from orch.node.fs.follow import Piece, follow_file, to_frames
+from orch.node.fs.frames import BINARY_FRAME_SIZE, FRAME_SIZE, Frame
 from orch.node.fs.migrate import migrated_directories, pack_disk
 from orch.node.fs.spool import Spool
 from orch.node.operations import Operations
@@ -47,7 +48,9 @@ def logs(runtime: NodeRuntime, arguments: to_node.LogsRequest) -> Flow:
         pieces = runtime.logs(alloc_id, task, kind, offset=offset, origin=origin, follow=arguments["follow"])
         if not arguments["follow"]:
             pieces = _whole(pieces, lambda: not spooled_tasks(runtime, alloc_id))
-    return Flow(_plain(pieces) if arguments["plain"] else _framed(pieces))
+    if arguments["plain"]:
+        return Flow(_plain(pieces))
+    return Flow(_framed(pieces, is_binary=arguments.get("binary", False)))
 
 
 def _whole(pieces: Iterator[Piece], is_in_place: Callable[[], bool]) -> Iterator[Piece]:
@@ -80,12 +83,12 @@ def _plain(pieces: Iterator[Piece]) -> Iterator[bytes]:
         yield piece.data
 
 
-def _framed(pieces: Iterator[Piece]) -> Iterator[bytes]:
+def _framed(pieces: Iterator[Piece], *, is_binary: bool = False) -> Iterator[bytes]:
     first = next(pieces, None)  # errors about the file are raised here
     yield NOTHING_NEW
     if first is not None:
-        for frame in to_frames(chain((first,), pieces)):
-            yield frame.encoded()
+        frames = to_frames(chain((first,), pieces), BINARY_FRAME_SIZE if is_binary else FRAME_SIZE)
+        yield from map(Frame.binary if is_binary else Frame.encoded, frames)
 
 
 # --- ephemeral disk migration ----------------------------------------------------------------------------------------

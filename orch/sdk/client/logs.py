@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import queue
 import re
 import threading
@@ -15,6 +14,7 @@ from orch.model.tenants.shares import (
     OverShare,
 )
 from orch.sdk.client.interruptible import take
+from orch.sdk.client.log_frames import LogFrame, frames_in
 from orch.sdk.client.request import at
 
 if TYPE_CHECKING:
@@ -23,8 +23,8 @@ if TYPE_CHECKING:
 
 
 POLL_SECONDS: Final = 0.2
-QUEUED_ITEMS: Final = 500
-"""How far `follow_all` reads ahead of a slow reader. An item may be a frame of 64 KiB."""
+QUEUED_ITEMS: Final = 128
+"""How far `follow_all` reads ahead of a slow reader. An item may be a frame of 256 KiB."""
 ARCHIVE_UNREADABLE: Final = b"[orch: earlier output is in the archive, which cannot be read now]\n"
 """The first line of a stored log whose start is missing for now."""
 IN_ARCHIVE: Final = "their start is in the archive, which cannot be read now"
@@ -56,16 +56,16 @@ def log_chunks(
     """The bytes of one task's `stdout` or `stderr`, as they arrive. `on_gap` is for a read from the start."""
     rotation = Rotation(on_gap or (lambda _: None))
     for frame in log_frames(client, alloc_id, task, kind, **params):
-        if frame.get("Data"):
-            rotation.see(frame.get("File", ""))
-            yield base64.b64decode(frame["Data"])
+        if frame["Data"]:
+            rotation.see(frame["File"])
+            yield frame["Data"]
 
 
-def log_frames(client: Client, alloc_id: str, task: str, kind: str, **params: Any) -> Iterator[dict[str, Any]]:
+def log_frames(client: Client, alloc_id: str, task: str, kind: str, **params: Any) -> Iterator[LogFrame]:
     """The API's frames of that log. Raises: OverShare if the stream had to give way."""
-    params = {"task": task, "type": kind, "origin": "start", "follow": False, **params}
-    for frame in client.stream(at("client", "fs", "logs", alloc_id), **params):
-        if frame.get("FileEvent", "").startswith(CLOSED_EVENT):
+    params = {"task": task, "type": kind, "origin": "start", "follow": False, "binary": True, **params}
+    for frame in frames_in(client.read(at("client", "fs", "logs", alloc_id), **params)):
+        if frame["FileEvent"].startswith(CLOSED_EVENT):
             raise OverShare(frame["FileEvent"].removeprefix(CLOSED_EVENT))
         yield frame
 

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import base64
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import Any, Final
+from collections.abc import Callable, Iterable, Iterator
+from typing import Final
 
 from orch.model.errors import Unavailable
 from orch.model.tenants.shares import INTERRUPTED_EVENT
+from orch.sdk.client.log_frames import LogFrame
 from orch.sdk.client.logs import ARCHIVE_UNREADABLE, Rotation
 
 HEAD_BYTES: Final = 64
@@ -26,7 +26,7 @@ class LogPosition:
         self._delivered: Counter[str] = Counter()
         self._heads: dict[str, bytes] = {}
 
-    def new_bytes(self, frames: Iterable[Mapping[str, Any]]) -> Iterator[bytes]:
+    def new_bytes(self, frames: Iterable[LogFrame]) -> Iterator[bytes]:
         """The undelivered part of a stream that begins at the log's start. Raises: Unavailable."""
         received: Counter[str] = Counter()
         for frame in frames:
@@ -35,7 +35,7 @@ class LogPosition:
             if not frame.get("Data"):
                 continue
             file = frame["File"]
-            data = base64.b64decode(frame["Data"])
+            data = frame["Data"]
             if not received:
                 self._check_start(file, data)
             if not received[file]:

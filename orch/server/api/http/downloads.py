@@ -132,6 +132,8 @@ class Download:
         self._request = request
         self._encoding = _Encoding(may_compress and accepts_gzip and "Content-Length" not in headers)
         self._sender = Sender(request, {**headers, **self._encoding.headers}, may_compress=False)
+        self._turn_bytes = 0
+        """What the current turn may still write."""
 
     async def begin(self, status: int = 200) -> None:
         """Send the headers."""
@@ -140,7 +142,11 @@ class Download:
 
     async def send_batch(self, batch: Sequence[bytes]) -> None:
         """Send what one read of a stream has brought."""
-        await self.send(batch, is_small=sum(map(len, batch)) <= SMALL_BATCH)
+        is_small = sum(map(len, batch)) <= SMALL_BATCH
+        if is_small or self._encoding.is_compressed:
+            await self.send(batch, is_small=is_small)
+        else:  # a thread would have nothing to encode
+            await self._write_in_turns(memoryview(b"".join(batch)))
 
     async def send(self, part: Part, *, is_small: bool) -> None:
         """Send a part, which a thread encodes unless the part `is_small`."""
@@ -148,14 +154,8 @@ class Download:
         if is_small:
             await self._write_small(pieces)
             return
-        if (transport := self._request.transport) is not None and not transport.is_closing():
-            transport.set_write_buffer_limits(WRITE_BYTES)
         while data := await asyncio.get_running_loop().run_in_executor(_encoders, _take, pieces):
-            for start in range(0, len(data), WRITE_BYTES):
-                if start % TURN_BYTES == 0:
-                    await callers.rest()
-                    await transfer_turn()
-                await self._sender.send(bytes(data[start : start + WRITE_BYTES]))
+            await self._write_in_turns(data)
 
     def abort(self) -> web.StreamResponse:
         """Close the connection, so that the client sees that the response is incomplete."""
@@ -165,6 +165,18 @@ class Download:
         """Finish the response."""
         await self._write_small(self._encoding.finish())
         return await self._sender.end()
+
+    async def _write_in_turns(self, data: memoryview) -> None:
+        if (transport := self._request.transport) is not None and not transport.is_closing():
+            transport.set_write_buffer_limits(WRITE_BYTES)
+        for start in range(0, len(data), WRITE_BYTES):
+            piece = bytes(data[start : start + WRITE_BYTES])
+            if self._turn_bytes < len(piece):
+                await callers.rest()
+                await transfer_turn()
+                self._turn_bytes = TURN_BYTES
+            self._turn_bytes -= len(piece)
+            await self._sender.send(piece)
 
     async def _write_small(self, pieces: Part) -> None:
         for piece in pieces:
@@ -177,6 +189,7 @@ class _Encoding:
     """The content encoding of one response. Its generators work on the thread that takes their pieces."""
 
     def __init__(self, is_compressed: bool) -> None:
+        self.is_compressed = is_compressed
         self.headers = {"Content-Encoding": "gzip", "Vary": "Accept-Encoding"} if is_compressed else {}
         self._packer = zlib.compressobj(FAST, zlib.DEFLATED, GZIP) if is_compressed else None
 

@@ -38,7 +38,7 @@ ACTIVE: Final = (b"<!doctype html", b"<html", b"<head", b"<script", b"<body", b"
 CONTROLS: Final = frozenset(range(0x20)) - frozenset(b"\t\n\x0c\r\x1b")
 SNIFFED: Final = 512
 FILE: Final = {"path": str, "offset": int, "limit": int, "origin": str, "follow": bool, "task": str, "type": str,
-               "plain": bool}  # fmt: skip
+               "plain": bool, "binary": bool}  # fmt: skip
 """Parameters of `stat`, `cat`, `readat`, `stream` and `logs`."""
 
 
@@ -152,6 +152,7 @@ async def _logs(server: Server, query: Query, request: web.Request) -> web.Strea
         raise BadRequest("pass the task's name as the parameter task")
     follow = bool_param(query, "follow")
     plain = bool_param(query, "plain")
+    binary = bool_param(query, "binary")
     if query.text("type") not in ("stdout", "stderr"):
         raise BadRequest('set the parameter type to "stdout" or "stderr"')
     offset = int_param(query, "offset")
@@ -163,8 +164,10 @@ async def _logs(server: Server, query: Query, request: web.Request) -> web.Strea
         "origin": "end" if offset < 0 else _origin(query),
         "follow": follow,
         "plain": plain,
+        "binary": binary,
     }
-    headers = {"Content-Type": "text/plain" if plain else "application/json"}
+    framed_type = "application/octet-stream" if binary else "application/json"
+    headers = {"Content-Type": "text/plain" if plain else framed_type}
     state = server.state()
     node = None if (alloc := state.alloc(alloc_id)) is None else state.node(alloc.node_id)
     is_gone = node is None or node.status == DOWN
