@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import os
 import sys
 import threading
@@ -68,12 +67,11 @@ def connect(call: Call, socket: WebSocket, is_interactive: bool, with_terminal: 
     else:
         socket.send({"stdin": {"close": True}})
     for message in socket.messages():
-        for name, out in (("stdout", call.stdout), ("stderr", call.stderr)):
-            data = (message.get(name) or {}).get("data")
+        for data, out in ((message.stdout, call.stdout), (message.stderr, call.stderr)):
             if data:
-                out.write_raw(base64.b64decode(data))
-        if message.get("exited"):
-            return int((message.get("result") or {}).get("exit_code") or 0)
+                out.write_raw(data)
+        if message.exit_code is not None:
+            return message.exit_code
     return 0 if over.is_set() else 1
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import binascii
 import json
 import socket
 from collections.abc import Iterator, Mapping
@@ -11,6 +10,7 @@ from typing import Any, Final
 
 import websocket
 
+from orch.cli.exec_messages import Output, input_message, output_in
 from orch.model.errors import OrchError, SystemFailure
 from orch.sdk.client.base import REDIRECTS
 from orch.sdk.client.interruptible import wait_readable
@@ -39,7 +39,7 @@ class WebSocket:
     def __init__(self, client: Client, path: str, **params: Any) -> None:
         """Raises: OrchError if the connection fails or the server rejects the request."""
         self._connection = client.connect(client.timeout)  # applies the client's TLS settings or Unix socket
-        self._socket = websocket.WebSocket(skip_utf8_validation=True)  # json.loads validates faster
+        self._socket = websocket.WebSocket(skip_utf8_validation=True)  # msgspec validates faster
         self._has_hung_up = False
         try:
             self._connection.connect()
@@ -75,12 +75,11 @@ class WebSocket:
 
     def send_input(self, data: bytes | bytearray) -> None:
         """Send bytes for the command's standard input, as `send` does."""
-        message = b'{"stdin":{"data":"%b"}}' % binascii.b2a_base64(data, newline=False)
         kind = _BulkFrame if len(data) >= BULK_BYTES else websocket.ABNF
         with suppress(OSError, websocket.WebSocketException):
-            self._socket.send_frame(kind(fin=1, opcode=websocket.ABNF.OPCODE_TEXT, data=message))
+            self._socket.send_frame(kind(fin=1, opcode=websocket.ABNF.OPCODE_TEXT, data=input_message(data)))
 
-    def messages(self) -> Iterator[dict[str, Any]]:
+    def messages(self) -> Iterator[Output]:
         """The server's messages, until the server closes the connection.
 
         Raises: OrchError if the server closes with an error or the connection is lost.
@@ -98,7 +97,7 @@ class WebSocket:
                     raise OrchError(data[2:].decode("utf-8", "replace"))
                 return
             if data:
-                yield json.loads(data)
+                yield output_in(data)
 
     def hang_up(self) -> None:
         """Make `messages` return, from any thread."""

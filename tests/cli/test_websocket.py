@@ -15,6 +15,7 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
+from orch.cli.exec_messages import Output
 from orch.cli.websocket import BULK_BYTES, WebSocket
 from orch.model.errors import SystemFailure
 from orch.sdk.client.sync_client import Client
@@ -31,14 +32,14 @@ async def test_input_of_any_size_arrives() -> None:
         connection = web.WebSocketResponse()
         await connection.prepare(request)
         async for message in connection:
-            await connection.send_str(message.data)
+            await connection.send_json({"stdout": message.json()["stdin"]})
         return connection
 
     def exchange(port: int | None) -> None:
         with closing(WebSocket(Client(f"http://127.0.0.1:{port}", token="t"), "/exec")) as client:
             for data in sent:
                 client.send_input(data)
-                assert next(client.messages()) == {"stdin": {"data": base64.b64encode(data).decode()}}
+                assert next(client.messages()) == Output(data)
 
     async with RawTestServer(echo) as server:
         await asyncio.to_thread(exchange, server.port)
@@ -62,7 +63,7 @@ def test_a_lost_connection_is_reported(is_reset: bool) -> None:
         serving.start()
         client = WebSocket(Client(f"http://127.0.0.1:{listener.getsockname()[1]}"), "/exec")
         messages = client.messages()
-        assert next(messages) == {}
+        assert next(messages) == Output()
         client.send({"stdin": {"close": True}})
         with pytest.raises(SystemFailure, match="the connection to the server was lost"):
             next(messages)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import json
 import os
 import sys
@@ -166,10 +165,10 @@ class _Receiver:
     def _read(self) -> Iterator[dict[str, Any]]:
         pending = b""
         for message in self._socket.messages():
-            if progress := (message.get("stderr") or {}).get("data"):
-                self._call.stderr.write_raw(base64.b64decode(progress))
-            if data := (message.get("stdout") or {}).get("data"):
-                *lines, pending = (pending + base64.b64decode(data)).split(b"\n")
+            if message.stderr:
+                self._call.stderr.write_raw(message.stderr)
+            if message.stdout:
+                *lines, pending = (pending + message.stdout).split(b"\n")
                 yield from map(json.loads, lines)
 
     def _reply(self) -> dict[str, Any]:

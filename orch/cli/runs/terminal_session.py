@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from base64 import b64decode
 from collections.abc import Iterator
 from typing import Final, final
 
@@ -39,9 +38,9 @@ class TerminalSession:
         reader = FrameReader()
         errors = b""
         for message in self._socket.messages():
-            yield from reader.feed(b64decode((message.get("stdout") or {}).get("data") or ""))
-            errors += b64decode((message.get("stderr") or {}).get("data") or "")
-            if code := (message.get("result") or {}).get("exit_code"):
+            yield from reader.feed(message.stdout)
+            errors += message.stderr
+            if code := message.exit_code:
                 raise OrchError(errors.decode(errors="replace").strip() or f"the session has ended with code {code}")
 
     def hang_up(self) -> None:

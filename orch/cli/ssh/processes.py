@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-from base64 import b64decode, b64encode
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -14,6 +13,7 @@ from typing import Final, Literal, final
 
 import aiohttp
 
+from orch.cli.exec_messages import input_message, output_in
 from orch.cli.exec_session import CHUNK
 from orch.model.errors import OrchError, SystemFailure
 from orch.sdk.client.request import at
@@ -42,7 +42,7 @@ class Process:
 
     async def write(self, data: bytes) -> None:
         for start in range(0, len(data), CHUNK):
-            await self._send({"stdin": {"data": b64encode(data[start : start + CHUNK]).decode()}})
+            await self._send_text(input_message(data[start : start + CHUNK]))
 
     async def close_input(self) -> None:
         await self._send({"stdin": {"close": True}})
@@ -59,12 +59,11 @@ class Process:
             raise OrchError(received.extra)
         if received.type is not aiohttp.WSMsgType.TEXT:
             raise SystemFailure("the connection to the server was lost, which ends the command")
-        message = json.loads(received.data or "{}")
-        if errors := (message.get("stderr") or {}).get("data"):
-            self.on_errors(b64decode(errors))
-        if message.get("exited"):
-            self.exit_code = (message.get("result") or {}).get("exit_code") or 0
-        return b64decode((message.get("stdout") or {}).get("data") or "")
+        message = output_in(received.data)
+        if message.stderr:
+            self.on_errors(message.stderr)
+        self.exit_code = message.exit_code
+        return message.stdout
 
     async def read_frame(self) -> bytes:
         """The next frame of `in_run/relay.py`. Raises: OrchError, with the program's message if it has exited."""
@@ -85,8 +84,11 @@ class Process:
         return wanted
 
     async def _send(self, message: Mapping[str, object]) -> None:
+        await self._send_text(json.dumps(message).encode())
+
+    async def _send_text(self, text: bytes) -> None:
         with suppress(ConnectionError):  # `read` reports why
-            await self._socket.send_json(message)
+            await self._socket.send_frame(text, aiohttp.WSMsgType.TEXT)
 
     async def _keep_alive(self) -> None:
         while True:

@@ -157,13 +157,21 @@ def _message(**fields: Any) -> bytes:
     return msgspec.json.encode(fields)
 
 
+def _decoded(text: str) -> bytes:
+    """msgspec is several times as fast, but rejects the line breaks that some encoders add. Raises: ValueError."""
+    try:
+        return msgspec.convert(text, bytes)
+    except msgspec.ValidationError:
+        return b64decode(text)
+
+
 def take_input(session: ExecSession, text: bytes) -> None:
     """Pass one WebSocket message to a command. Raises: BadRequest for an invalid message."""
     try:
         message = msgspec.json.decode(text) or {}
         stdin, size = message.get("stdin") or {}, message.get("tty_size")
         if stdin.get("data"):
-            session.write(b64decode(stdin["data"]))
+            session.write(_decoded(stdin["data"]))
         if stdin.get("close"):
             session.close_input()
         if size:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from base64 import b64decode, b64encode
+from base64 import b64decode, b64encode, encodebytes
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -52,13 +52,24 @@ async def _talk(session: aiohttp.ClientSession, alloc_id: str) -> None:
     command = json.dumps(["/bin/sh", "-c", "read word; echo $word back; exit 3"])
     address = f"/v1/client/allocation/{alloc_id}/exec"
     async with session.ws_connect(address, params={"task": "main", "tty": "false", "command": command}) as socket:
-        await socket.send_json({"stdin": {"data": b64encode(b"hello\n").decode()}})
+        await socket.send_json({"stdin": {"data": b64encode(b"hel").decode()}})
+        await socket.send_json({"stdin": {"data": encodebytes(b"lo\n").decode()}})  # with a line break
         said, code = b"", None
         async for message in socket:
             part = json.loads(message.data)
             said += b64decode(part.get("stdout", {}).get("data", ""))
             code = part.get("result", {}).get("exit_code", code)
     assert (said, code) == (b"hello back\n", 3)
+
+
+async def test_a_binary_frame_is_followed_by_its_bytes(tmp_path: Path) -> None:
+    async with running_task(tmp_path) as (session, alloc_id, _):
+        wanted = {"task": "main", "type": "stdout", "follow": "true", "binary": "true"}
+        async with session.get(f"/v1/client/fs/logs/{alloc_id}", params=wanted) as response:
+            while not (frame := json.loads(await response.content.readuntil(b"}"))):
+                pass  # a heartbeat
+            assert frame["File"] == "alloc/logs/main.stdout.0"
+            assert (await response.content.readexactly(frame["Size"])).startswith(b"begun\n")
 
 
 def test_a_client_that_never_reads_does_not_block_other_streams(tmp_path: Path) -> None:
