@@ -114,6 +114,9 @@ def _become(words: list[str], environment: Mapping[str, str]) -> int:
 def _serve(call: Call, run: str) -> int:
     import asyncio
 
+    from orch.cli.ssh.library_search import import_asyncssh
+
+    import_asyncssh()
     from orch.cli.ssh.server import serve
 
     task = chosen_task(call, run)
