@@ -8,9 +8,11 @@ from typing import Final
 
 import pytest
 
+from orch.cli.display import wrong_file
 from orch.cli.display.wrong_file import located
 from orch.cli.files.hcl_file import read_block
 from orch.cli.files.jobfile import JobFile
+from orch.model.errors import Forbidden
 from tests.support.cli import Run
 
 WRONG: Final = """job "shop" {
@@ -113,6 +115,19 @@ def test_warnings_point_into_the_file(
     assert "\n2 warnings in odd.hcl\n" in ran.err
     ran = run("job", *words, "odd.hcl", program="nomad")
     assert "Job Warnings:\n1 warning:\n\n* memory_max of task" in ran.out
+
+
+@pytest.mark.parametrize("missing", ["checked_here", "validation"])
+def test_the_places_of_warnings_come_from_the_server_if_the_token_may_validate(
+    run: Run, address: str, monkeypatch: pytest.MonkeyPatch, directory: Path, missing: str
+) -> None:
+    def forbid(*_: object, **__: object) -> None:
+        raise Forbidden("Permission denied")
+
+    monkeypatch.setenv("ORCH_ADDR", address)
+    monkeypatch.setattr(wrong_file, missing, forbid)
+    (directory / "odd.hcl").write_text(REJECTED.replace("cpu = -5", "memory_max = 900"))
+    assert run("job", "plan", "odd.hcl").err.startswith("odd.hcl:6:22: warning: memory_max of task")
 
 
 def test_driver_config_errors_point_into_the_file(run: Run, directory: Path) -> None:

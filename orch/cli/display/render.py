@@ -129,3 +129,9 @@ def size(amount: int | float) -> str:
 def as_json(value: Any) -> str:
     """Indented JSON; pure ASCII unless standard output is UTF-8, so that the JSON is valid in any encoding."""
     return json.dumps(value, indent=4, ensure_ascii=(sys.stdout.encoding or "utf-8").lower() != "utf-8")
+
+
+def from_now(due: int) -> str:
+    """A future time, with the time remaining."""
+    seconds = due // 10**9 - time.time_ns() // 10**9
+    return f"{moment(due)} ({go_duration(seconds * 10**9)} from now)"

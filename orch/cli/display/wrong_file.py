@@ -10,10 +10,12 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from orch.cli.failure import Failure
 from orch.model.errors import OrchError, Problem
 from orch.model.util.sizes import plural
+from orch.sdk.client import api
 
 if TYPE_CHECKING:
     from orch.cli.command import Call
-    from orch.model.responses import JobProblem
+    from orch.model.responses import JobProblem, JobValidateResponse
+    from orch.sdk.client.request import Options
 
 RED: Final = "1;31"
 YELLOW: Final = "1;33"
@@ -29,6 +31,16 @@ class JobFile(NamedTuple):
     submission: dict[str, object]
     name: str
     warnings: tuple[Problem, ...] = ()
+
+    @property
+    def place(self) -> Options:
+        """The namespace and region that the job sets, which take precedence over flags."""
+        place: Options = {}
+        if self.job.get("Namespace"):
+            place["namespace"] = self.job["Namespace"]
+        if self.job.get("Region"):
+            place["region"] = self.job["Region"]
+        return place
 
 
 def format_problems(call: Call, problems: Iterable[Problem], where: str) -> str:
@@ -65,15 +77,33 @@ def checked_here(found: JobFile, *, in_new_cluster: bool = False) -> tuple[Probl
     return check(found.job, found.name, ServerSettings() if in_new_cluster else ANY_CLUSTER).problems
 
 
-def located(text: str, found: JobFile, *, are_warnings: bool = False) -> tuple[Problem, ...]:
-    """Attach file positions to a server's errors or warnings.
+def validation(call: Call, found: JobFile) -> JobValidateResponse:
+    """The server's validation of a job, with the field of each problem. Raises: OrchError."""
+    return call.read(api.put_validate_job({"Job": found.job, "Explain": True}, **found.place))
 
-    The server responds with plain text, so the same checks are repeated here, where positions are known. A message that
-    only the server produces has no position.
+
+def _checked_by_server(call: Call, found: JobFile) -> tuple[Problem, ...] | None:
+    """None if the token may not validate, or the server is of the previous release."""
+    try:
+        listed = validation(call, found).get("Problems")
+    except OrchError:
+        return None
+    return None if listed is None else explained(listed, found)
+
+
+def located(
+    text: str, found: JobFile, *, are_warnings: bool = False, checked: Iterable[Problem] | None = None
+) -> tuple[Problem, ...]:
+    """Attach file positions to a server's errors or warnings, which are plain text.
+
+    The positions are those of the `checked` problems, or else of the same checks made here, whose imports take longer
+    than a request. A message that those checks do not produce has no position.
     """
     if not text:
         return ()
-    here = [one for one in checked_here(found, in_new_cluster=True) if one.is_warning == are_warnings]
+    if checked is None:
+        checked = checked_here(found, in_new_cluster=True)
+    here = [one for one in checked if one.is_warning == are_warnings]
     problems: dict[Problem, None] = {}
     for point in _points(text):
         if _is_known(point, found):
@@ -106,7 +136,8 @@ def show_warnings(call: Call, text: str, found: JobFile) -> None:
         if text:
             call.say(call.colour(f"Job Warnings:\n{text}", YELLOW) + "\n")
         return
-    if warnings := found.warnings + located(text, found, are_warnings=True):
+    checked = _checked_by_server(call, found) if text else ()
+    if warnings := found.warnings + located(text, found, are_warnings=True, checked=checked):
         call.warn(format_problems(call, warnings, found.name) + "\n")
 
 

@@ -19,7 +19,6 @@ from orch.sdk.jobfiles import NoJobFile, host_at, read_text, take_text
 
 if TYPE_CHECKING:
     from orch.model.errors import Problem
-    from orch.sdk.client.request import Options
 
 FETCH_SECONDS: Final = 30
 STDIN: Final = "standard input"
@@ -168,13 +167,3 @@ def _with_flags(call: Call, job: dict[str, object]) -> dict[str, object]:
         if call.has(flag) and call.text(flag):
             job[field] = call.text(flag)
     return job
-
-
-def place_of(job: Mapping[str, Any]) -> Options:
-    """The namespace and region that the job sets, which take precedence over flags."""
-    place: Options = {}
-    if job.get("Namespace"):
-        place["namespace"] = job["Namespace"]
-    if job.get("Region"):
-        place["region"] = job["Region"]
-    return place

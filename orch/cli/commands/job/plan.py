@@ -6,15 +6,14 @@ from collections import Counter
 from typing import Final
 
 from orch.cli.command import COMMON, TEMPLATE, Call, command, filled, switch
-from orch.cli.commands.job.run import from_now
 from orch.cli.display.explanation import explanation
 from orch.cli.display.job_diff import job_diff
-from orch.cli.display.render import as_json, nanoseconds, table
+from orch.cli.display.render import as_json, from_now, nanoseconds, table
 from orch.cli.display.shapes import shown
 from orch.cli.display.tables import placement_failures
 from orch.cli.display.wrong_file import JobFile, show_warnings, showing_places
 from orch.cli.failure import Failure
-from orch.cli.files.jobfile import FLAGS, place_of, read_job, reject_wrong_configs
+from orch.cli.files.jobfile import FLAGS, read_job, reject_wrong_configs
 from orch.model import responses
 from orch.sdk.client import api
 from orch.task.pasting import shell_command
@@ -54,7 +53,7 @@ def plan(call: Call) -> int:
         body = {"Job": found.job, "Diff": call.on("diff"), "PolicyOverride": call.on("policy-override")}
         with call.trying("Error: cannot plan the job"), showing_places(call, found):
             asked = body | {"Explain": True} if call.on("explain") else body
-            request = api.put_job_plan(found.job.get("ID") or "", asked, **place_of(found.job))
+            request = api.put_job_plan(found.job.get("ID") or "", asked, **found.place)
             data = call.send(request)
             response = shown(request, data)
         if call.on("json-output") or call.text("t"):

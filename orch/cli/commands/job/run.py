@@ -9,10 +9,10 @@ from orch.cli.command import Call, command, option, switch
 from orch.cli.commands.named_data import name_pins
 from orch.cli.display import regions
 from orch.cli.display.monitor import monitor
-from orch.cli.display.render import as_json, go_duration, moment
+from orch.cli.display.render import as_json, from_now
 from orch.cli.display.wrong_file import JobFile, show_warnings, showing_places
 from orch.cli.failure import Failure, said
-from orch.cli.files.jobfile import FLAGS, place_of, read_job, reject_wrong_configs
+from orch.cli.files.jobfile import FLAGS, read_job, reject_wrong_configs
 from orch.model import responses
 from orch.model.error_codes import ErrorCode
 from orch.model.errors import OrchError
@@ -50,7 +50,7 @@ def run(call: Call) -> int:
         call.say(as_json({"Job": found.job}))
         return 0
     reject_wrong_configs(call, found)
-    place = place_of(found.job)
+    place = found.place
     job_id = str(found.job.get("ID") or "")
     with showing_places(call, found):
         response = _register(call, _request(call, found), place)
@@ -148,9 +148,3 @@ def next_launch_of(periodic: responses.PeriodicConfig) -> int:
 
     given = {name: value for name, value in periodic.items() if value is not None}
     return next_launch(PeriodicConfig.model_validate(given), time.time_ns()) or 0
-
-
-def from_now(due: int) -> str:
-    """A future time, with the time remaining."""
-    seconds = due // 10**9 - time.time_ns() // 10**9
-    return f"{moment(due)} ({go_duration(seconds * 10**9)} from now)"

@@ -255,7 +255,8 @@ def _head(
 
 
 def _next_launch(periodic: responses.PeriodicConfig) -> str:
-    from orch.cli.commands.job.run import from_now, next_launch_of
+    from orch.cli.commands.job.run import next_launch_of
+    from orch.cli.display.render import from_now
 
     due = next_launch_of(periodic)
     return from_now(due) if due else "never"

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from orch.cli.command import Call, command
-from orch.cli.display.wrong_file import JobFile, checked_here, explained, format_problems, located
+from orch.cli.display.wrong_file import JobFile, checked_here, explained, format_problems, located, validation
 from orch.cli.failure import has_responded
-from orch.cli.files.jobfile import FLAGS, place_of, read_job, reject_wrong_configs
+from orch.cli.files.jobfile import FLAGS, read_job, reject_wrong_configs
 from orch.model import responses
 from orch.model.errors import SystemFailure
-from orch.sdk.client import api
 
 
 @command("[options] <path>", *FLAGS, takes=(1, 1))
@@ -21,7 +20,7 @@ def validate(call: Call) -> int:
     found = read_job(call, call.args[0])
     with call.trying("Error: cannot validate the job"):
         try:
-            response = call.read(api.put_validate_job({"Job": found.job, "Explain": True}, **place_of(found.job)))
+            response = validation(call, found)
         except SystemFailure as error:
             if has_responded(error):
                 raise
