@@ -4,20 +4,19 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any
 
 from orch.model.errors import JobFileError, Problem
 from orch.model.jobs.job import Job
 from orch.model.lang.hcl.scope import Host
 from orch.model.lang.hcl.variables import Inputs
-from orch.model.spec.canonicalize import DEFAULT_PRIORITY, canonicalize
+from orch.model.spec.canonicalize import canonicalize
 from orch.model.spec.files.parse_file import ParsedFile, api_document, parse_file
 from orch.model.spec.files.places import Placed, in_file, is_written, placed
 from orch.model.spec.intake.prepare import from_api_json, prepare_job
 from orch.model.spec.intake.server import to_job
 from orch.model.spec.intake.settings import ANY_CLUSTER, ServerSettings
-from orch.model.spec.intake.submission import API_VARIABLES
 from orch.model.spec.unknown_keys import unknown_keys
 
 
@@ -104,22 +103,3 @@ def all_problems(parsed: ParsedFile, filename: str) -> tuple[Problem, ...]:
 def _flags(variables: Mapping[str, object]) -> Iterator[str]:
     for name, value in variables.items():
         yield f"{name}={value if isinstance(value, str) else json.dumps(value)}"
-
-
-def parse_api(
-    source: str,
-    variables: str = "",
-    *,
-    canonical: bool = False,
-    priority: int = DEFAULT_PRIORITY,
-    host: Host | None = None,
-    flags: tuple[str, ...] = (),
-    variables_name: str = API_VARIABLES,
-) -> ParsedFile:
-    """Parse a job for the API's parse endpoint: file functions are disabled, and undeclared variables are allowed."""
-    files = ((variables_name, variables.encode()),) if variables else ()
-    inputs = Inputs(flags=flags, files=files, strict=False)
-    parsed = parse_file(source.encode("utf-8", "surrogateescape"), "input.hcl", inputs, host)
-    if not canonical or parsed.job is None or not parsed.is_valid:
-        return parsed
-    return replace(parsed, job=canonicalize(parsed.job, priority=priority))

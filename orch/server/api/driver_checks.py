@@ -68,4 +68,8 @@ def field_of(block: object, name: str) -> Any:
     """The API reads keys in any case, and the last spelling counts."""
     if not isinstance(block, Mapping):
         return None
-    return {key.lower(): value for key, value in block.items()}.get(name)
+    found = None
+    for key in block:
+        if len(key) == len(name) and key.lower() == name:  # few keys have that length
+            found = block[key]
+    return found

@@ -15,9 +15,9 @@ from orch.model.lang.gotemplate.functions import FUNCTIONS
 from orch.model.lang.gotemplate.sprig import SPRIG
 from orch.model.spec.diffs import tree
 from orch.model.spec.diffs.diff import job_diff
+from orch.model.spec.files.parse_api import parse_api
 from orch.model.spec.intake.prepare import prepare
 from orch.model.spec.intake.settings import ServerSettings
-from orch.model.spec.load import parse_api
 from tests.support.secured import job_of, shell_task
 
 

@@ -18,7 +18,7 @@ from orch.common import stalls
 from orch.common.rpc.admission import Admission
 from orch.common.telemetry import Telemetry
 from orch.core.operations.weight import is_heavy
-from orch.model.spec.load import parse_api
+from orch.model.spec.files.parse_api import parse_api
 from orch.server.api.http.callers import THREADS, TURN_SECONDS, Callers, Visit
 from orch.server.api.http.light_files import TooHeavy, light_host
 from tests.support.secured import Secured, job_of, secured, shell_task

@@ -31,11 +31,12 @@ from orch.server.api.encoding.wire import full, time_or_null
 from orch.server.api.http import callers
 from orch.server.api.http.dry_views import catch_up, dry_view, read_queue
 from orch.server.api.http.light_files import TooHeavy, light_host
+from orch.server.api.http.parse_task import ParseRequest
+from orch.server.api.http.parse_task import parse as parse_file
 from orch.server.api.http.permissions import READ_JOB, somewhere, spaces
 from orch.server.api.http.query import Query, Rejected
 from orch.server.api.http.routes import ApiResponse, call
-from orch.server.api.http.worker_process import ParseRequest, ValidateRequest, run_in_worker, validate_job
-from orch.server.api.http.worker_process import parse as parse_file
+from orch.server.api.http.worker_process import ValidateRequest, run_in_worker, validate_job
 from orch.server.api.routes.job_writes import accept_configs, check_document, job_document, off_loop
 from orch.server.api.routes.multiregion import local_copy
 from orch.server.server import Server

@@ -23,19 +23,21 @@ from orch.model.errors import BadRequest, Problem
 from orch.model.jobs.job import Job
 from orch.model.jobs.state import State
 from orch.model.record import Record
+from orch.model.spec.files.parse_api import parse_api
 from orch.model.spec.files.parse_file import api_document
 from orch.model.spec.files.to_hcl import to_hcl
-from orch.model.spec.load import all_problems, check, parse_api
+from orch.model.spec.load import all_problems, check
 from orch.model.spec.unknown_keys import unknown_keys
 from orch.model.work import WorkClass
 from orch.server.api.encoding.wire import full
 from orch.server.api.http import callers
 from orch.server.api.http.callers import on_thread
 from orch.server.api.http.light_files import TooHeavy, light_host
+from orch.server.api.http.parse_task import ParseRequest
 from orch.server.api.http.permissions import EXEC, NODE_READ, OPEN, READ_JOB, spaces
 from orch.server.api.http.query import Query
 from orch.server.api.http.routes import Found, call, read
-from orch.server.api.http.worker_process import ParseRequest, run_in_worker
+from orch.server.api.http.worker_process import run_in_worker
 from orch.server.api.routes.job_checks import LARGE_FILE
 from orch.server.api.runs.item_counts import idle_fields
 from orch.server.api.summaries import alloc_lists, allocs, job_lists, jobs, live_rows, nodes
