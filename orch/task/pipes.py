@@ -16,7 +16,8 @@ _F_SETPIPE_SZ = 1031
 """`fcntl` has the name from Python 3.10."""
 
 
-def _widen(descriptor: int) -> None:
+def widen(descriptor: int) -> None:
+    """Does nothing unless the descriptor is a pipe that may grow."""
     if sys.platform == "linux":
         import fcntl
 
@@ -28,14 +29,14 @@ def read_widening(descriptor: int, size: int) -> bytes:
     """As `os.read`."""
     data = os.read(descriptor, size)
     if len(data) == USUAL_BYTES:
-        _widen(descriptor)
+        widen(descriptor)
     return data
 
 
 def write_all(descriptor: int, data: bytes) -> None:
     """Raises: OSError."""
     if len(data) > USUAL_BYTES:
-        _widen(descriptor)
+        widen(descriptor)
     rest = memoryview(data)
     while rest:
         rest = rest[os.write(descriptor, rest) :]

@@ -1,6 +1,5 @@
 """A job whose logs a test scripts, for the readers that continue after an outage."""
 
-
 import orch
 
 

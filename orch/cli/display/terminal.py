@@ -13,9 +13,11 @@ import json
 import os
 import re
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any, Final, TextIO
 
 from orch.common import platform
+from orch.task import pipes
 
 _MARK: Final = f"\ue000{os.urandom(8).hex()}"
 _UNSAFE: Final = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]")
@@ -84,6 +86,9 @@ class Output:
         elif platform.WINDOWS and self.isatty():  # a console takes only whole characters
             self._stream.buffer.write(self._decoder.decode(data).encode())
         else:
+            if len(data) > pipes.USUAL_BYTES:
+                with suppress(OSError):  # a stream without a descriptor
+                    pipes.widen(self._stream.fileno())
             self._send(self._stream.buffer.write, data)
         self.flush()
 

@@ -7,6 +7,7 @@ import json
 import os
 import subprocess
 import sys
+import threading
 from pathlib import Path
 
 import pytest
@@ -15,6 +16,7 @@ from hypothesis import strategies as st
 
 from orch.cli.display.render import pairs, table
 from orch.cli.display.terminal import Output, control, escaped
+from orch.task import pipes
 
 
 def written(text: str, encoding: str = "utf-8") -> bytes:
@@ -52,3 +54,16 @@ def test_json_is_valid_on_a_console_that_is_not_utf8(tmp_path: Path) -> None:
     program = [sys.executable, "-c", "from orch.cli.main import run; run()", "job", "run", "-output", str(path)]
     done = subprocess.run(program, capture_output=True, check=True, env={**os.environ, "PYTHONIOENCODING": "cp1252"})
     assert json.loads(done.stdout)["Job"]["Meta"] == {"note": "é→🙂"}
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
+def test_bulk_output_widens_its_pipe():
+    import fcntl
+
+    reader, writer = os.pipe()
+    with open(reader, "rb") as source, open(writer, "w") as stream:
+        reading = threading.Thread(target=source.read, args=(pipes.USUAL_BYTES + 1,))
+        reading.start()
+        Output(stream).write_raw(bytes(pipes.USUAL_BYTES + 1))
+        reading.join()
+        assert fcntl.fcntl(writer, fcntl.F_GETPIPE_SZ) == pipes.WIDE_BYTES
