@@ -20,6 +20,7 @@ COMPLETIONS: Final = {
     "a flag": ("run -de", "detach"),
     "a job": ("job status w", "web"),
 }
+READS_FILE: Final = f"{STARTS_PYTHON} and imports the parser; reading a group then takes 0.4 ms"
 GROUP: Final = """
     network {
       port "api" {}
@@ -96,7 +97,7 @@ def files(bench: Bench) -> Iterator[Row]:
             "fmt": f"$CLI fmt - <{path}",
             "job plan": f"($CLI job plan {path} || test $? = 1) | grep 'Task Group'",  # 1: the plan has changes
         }.items():
-            yield beside(both, name, f"{count} groups", partial(bench.sh, command=command))
+            yield beside(both, name, f"{count} groups", partial(bench.sh, command=command), extra_work=READS_FILE)
         yield beside(both, "HTTP jobs/parse", f"{count} groups", partial(_parse, path.read_text()))
 
 

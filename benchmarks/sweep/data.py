@@ -14,6 +14,10 @@ from benchmarks.sweep.bench import Bench
 from benchmarks.sweep.rows import REMOTE, Row
 
 STORED: Final = "orch hashes the bytes, and stores them durably; the peer does not sync"
+RESTORES: Final = (
+    "orch verifies all chunks before it sends any, which takes twice tar's CPU time; the server takes six times tar's "
+    "time to decrypt, hash, sync and read back the chunks"
+)
 
 
 def write_files(directory: Path, count: int, each: int) -> str:
@@ -85,4 +89,4 @@ def backups(bench: Bench) -> Iterator[Row]:
         yield Row("backup save, again", size, bench.command(system, f"{save} kept", directory), "tar", theirs)
     ours = bench.command(bench.orch(), "orch operator backup restore kept", directory)
     theirs = bench.command(None, f"tar -xf {directory}/kept.tar; sync kept/*", bench.directory())
-    yield Row("backup restore", size, ours, "tar", theirs, is_single=True)
+    yield Row("backup restore", size, ours, "tar", theirs, is_single=True, extra_work=RESTORES)

@@ -28,6 +28,14 @@ from tests.support.ports import free_port
 
 RELAYED: Final = "the bytes pass through the CLI, a server and the node"
 PROXIED: Final = "the ingress checks a token, and relays to the replica"
+EXTRA_WORK: Final = {
+    "run.stdin": "a run starts, its input is stored for retries as by a put, and the node then fetches that input",
+    "forward.connection": (
+        "each connection takes a WebSocket, a Ray call, a check of the listener's owner and a key exchange; the server "
+        "and the node each use 40% of the CPU time"
+    ),
+}
+"""By the row of `benchmarks.streams`."""
 STREAMS: Final = (
     ("exec.stdin", "alloc exec, stdin", "nomad", "exec.stdin"),
     ("exec.stdout", "alloc exec, stdout", "nomad", "exec.stdout"),
@@ -66,9 +74,10 @@ def bulk(bench: Bench) -> Iterator[Row]:
         if system == "nomad":
             yield Row(name, size, ours, "Nomad", theirs, needs=("nomad",))
         elif peer_key == "data_put":
-            yield Row(name, size, ours, "orch data put", theirs, before=partial(streams.renew_files, directory, mb))
+            renew = partial(streams.renew_files, directory, mb)
+            yield Row(name, size, ours, "orch data put", theirs, before=renew, extra_work=EXTRA_WORK.get(key, ""))
         else:
-            yield Row(name, size, ours, "direct", theirs, per=per, extra_work=RELAYED)
+            yield Row(name, size, ours, "direct", theirs, per=per, extra_work=EXTRA_WORK.get(key, RELAYED))
     forward, direct = (f"http://127.0.0.1:{rig.ports[way]}" for way in ("forward", "direct"))
     yield from _websocket_rows(bench, "port-forward", forward, {}, direct, RELAYED)
 

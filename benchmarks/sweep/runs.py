@@ -14,6 +14,11 @@ from benchmarks.sweep.data import write_files
 from benchmarks.sweep.rows import DURABLE, REMOTE, Row
 
 ENTERS: Final = "orch authorizes the command, and relays it into the run's task; the peer works locally"
+SERVES_SSH: Final = "ssh starts a second orch as its server; the two starts and their imports take 80% of the time"
+RSYNCS: Final = (
+    "the bytes pass through ssh, orch's SSH server and an exec session; for 200 MB, the server and the node alone use "
+    "three to five times the CPU time of a local rsync"
+)
 ITEM: Final = "mkdir -p out; echo $ORCH_ARRAY_INDEX | tee out/$ORCH_ARRAY_INDEX"
 EDIT: Final = "echo '# more' >>train.py"
 YEARLY: Final = "0 0 1 1 *"
@@ -104,7 +109,8 @@ def entering(bench: Bench) -> Iterator[Row]:
         ("a shell in a run", "box", "orch exec", exec_true),
     ):
         yield Row(name, "", bench.command(system, on_terminal.format(words)), peer, theirs, needs=("script",))
-    yield Row("orch ssh true", "", bench.command(system, "orch ssh box true"), "orch exec", exec_true, needs=("ssh",))
+    ssh_true = bench.command(system, "orch ssh box true")
+    yield Row("orch ssh true", "", ssh_true, "orch exec", exec_true, needs=("ssh",), extra_work=SERVES_SSH)
     edit, ours = bench.command(None, EDIT, project), bench.command(system, "orch run -in box train.py", project, 0)
     local = bench.command(None, "python train.py", project)
     row = Row("run -in, after an edit", f"{files:,} files", ours, "python", local, extra_work=ENTERS)
@@ -123,7 +129,7 @@ def _rsync_rows(bench: Bench, system: System) -> Iterator[Row]:
         fetch = bench.command(system, f"{rsync} box.orch:{name}/ {copy}/fetched/")
         local = bench.command(None, f"rsync -a {source}/ {copy}/local/")
         clear = f"rm -rf {copy}/*; "
-        row = Row("rsync into a run", size, send, "rsync", local, needs=needs, extra_work=f"SSH encrypts; {ENTERS}")
+        row = Row("rsync into a run", size, send, "rsync", local, needs=needs, extra_work=RSYNCS)
         yield row._replace(before=bench.command(system, clear + f"orch exec box rm -rf {name}"))
         sent = bench.command(system, clear + f"{rsync} {source}/ box.orch:{name}/")
         yield row._replace(name="rsync out of a run", ours=fetch, before=sent)

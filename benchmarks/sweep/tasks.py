@@ -18,6 +18,7 @@ from tests.support.docker import IMAGE, PrivateDaemon, make_image
 CLOCK: Final = "date +%s%3N"
 PYTHON_CLOCK: Final = ["-c", "import time; print(time.time_ns() // 10**6)"]
 JAVA_CLOCK: Final = ["-Xlog:gc:stdout:timemillis", "-version"]
+ANY_REQUEST: Final = "orch serves HTTP in Python: a request for the leader's address takes two thirds of this time"
 READ_VARIABLES: Final = 'namespace "default" { variables { path "*" { capabilities = ["read", "list"] } } }'
 ALL_VARIABLES: Final = '{{ range nomadVarList "%s" }}{{ with nomadVar .Path }}{{ .v }}{{ end }}\n{{ end }}'
 ALL_SERVICES: Final = (
@@ -65,7 +66,8 @@ def templates(bench: Bench) -> Iterator[Row]:
         text = ALL_VARIABLES % prefix
         yield beside(both, "a task's start with a template", size, partial(_start_with, text, count))
         yield beside(both, "var list", size, partial(bench.sh, command=f"$CLI var list {prefix}"))
-        yield beside(both, "HTTP var get", size, partial(_get_variable, f"{prefix}0", count), per=count)
+        get = partial(_get_variable, f"{prefix}0", count)
+        yield beside(both, "HTTP var get", size, get, per=count, extra_work=ANY_REQUEST)
         yield beside(both, "HTTP var put", size, partial(_put_variables, prefix, count), per=count, extra_work=DURABLE)
     for count in bench.sizes(5, 250):
         size, register = f"{count} services", partial(_register_services, count)
