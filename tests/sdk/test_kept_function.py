@@ -29,7 +29,8 @@ class Model(Base):
     layers: list = dataclasses.field(default_factory=list)
     def __call__(self): return lookup(1)
 lookup = {}.get
-def helper(scale=1): return TABLE[0] * scale
+class Shape(__import__('abc').ABC): pass
+def helper(scale=1, *, offset=0): return TABLE[0] * scale + isinstance(offset, Shape)
 def enclose():
     seen = []
     def forget():
@@ -81,6 +82,11 @@ def script(monkeypatch, tmp_path, settings):
     a_write_into_a_closure=("history().append(1)", True, True),
     a_helper=("def helper(): return 2", True, True),
     a_default=("helper.__defaults__ = (2,)", True, True),
+    a_keywords_default=("helper.__kwdefaults__['offset'] = 2", True, True),
+    a_docstring=("helper.__doc__ = 'new'", True, True),
+    a_name=("helper.__name__ = 'new'", True, True),
+    an_annotation=("helper.__annotations__['scale'] = str", True, True),
+    a_registered_subclass=("Shape.register(int)", True, True),
     a_special_method=("Model.__call__ = lambda self: 2", True, True),
     an_attribute_of_a_base=("Base.SCALE = 2", True, True),
     a_special_attribute=("Base.__version__ = 2", True, True),

@@ -23,6 +23,8 @@ CACHED = type(functools.cache(abs))
 UPLOADED = tuple(f"{Path(__file__).parents[3] / name}{os.sep}" for name in ("code", "lib/own"))
 """Where a task has the caller's modules."""
 MAX_DEFINITION_BYTES = 256 << 10
+_ANNOTATED = ("__annotations__", "__annotate_func__", "__annotations_cache__")
+"""A class with annotations has one of these, depending on the Python and on whether they are evaluated."""
 
 
 class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
@@ -45,7 +47,19 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
                 return (LocalFunction, *value.by_value()[1:])
             if kind is CACHED and (module == "__main__" or not is_named(value)):
                 return cached, (value.__wrapped__, value.cache_parameters())
+            if module == "__main__" and isinstance(value, type):
+                annotations_of(value)  # cloudpickle sends a class's annotations only once they are evaluated
         return super().reducer_override(value)
+
+
+def annotations_of(value: type | types.FunctionType) -> dict[str, Any]:
+    """Empty if they name what only a type checker imports. A class without annotations is left unchanged."""
+    if isinstance(value, type) and not any(map(vars(value).get, _ANNOTATED)):
+        return {}
+    try:
+        return value.__annotations__
+    except Exception:  # from Python 3.14, this evaluates the user's expressions
+        return {}
 
 
 def is_decorated(value: object) -> bool:

@@ -1,6 +1,8 @@
 """The warnings that travel with a result, and the names of the task package."""
 
 import pickle
+import subprocess
+import sys
 import uuid
 
 import pytest
@@ -18,6 +20,15 @@ def test_the_reader_of_a_result_logs_the_tasks_warning(caplog, dumps):
     finally:
         pickling.WARNINGS.clear()
     assert (pickling.loads(data), caplog.messages) == ([1], [warning])
+
+
+@pytest.mark.parametrize(("annotation", "expected"), [("int", {"a": int}), ("OnlyForTypeCheckers", {})])
+def test_a_class_of_a_script_keeps_its_annotations(annotation, expected):
+    script = {"__name__": "__main__"}
+    exec(f"class Row:\n    a: {annotation}", script)
+    reader = "import pickle, sys; pickle.dump(pickle.load(sys.stdin.buffer).__annotations__, sys.stdout.buffer)"
+    shown = subprocess.check_output([sys.executable, "-c", reader], input=picklers.dumps(script["Row"]))
+    assert pickle.loads(shown) == expected
 
 
 @pytest.mark.parametrize("package", ["orch_task", "orch.task"])

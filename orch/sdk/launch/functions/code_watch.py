@@ -5,6 +5,7 @@ The watch may report a change that is none. The fingerprint (`fingerprint.py`) t
 
 from __future__ import annotations
 
+import abc
 import operator
 import os
 import pickle
@@ -19,7 +20,7 @@ from blake3 import blake3
 
 from orch.sdk.launch.functions.bindings import Binding, watched_objects
 from orch.sdk.launch.functions.bundle import Bundle
-from orch.task.calls.picklers import CACHED, is_decorated
+from orch.task.calls.picklers import CACHED, annotations_of, is_decorated
 from orch.task.calls.standin import is_named
 
 _ATOMS = frozenset({str, bytes, int, float, bool, complex, type(None), types.ModuleType})
@@ -75,13 +76,16 @@ class _Outliner(pickle.Pickler):
             return NotImplemented
         if isinstance(value, types.FunctionType):
             parts = [self._identity(value.__code__), value.__defaults__, value.__kwdefaults__, vars(value)]
+            parts += self._description(value)
             for cell in value.__closure__ or ():
                 with suppress(ValueError):  # the variable has no value yet
                     parts.append(cell.cell_contents)
         elif isinstance(value, type | types.ModuleType):
             parts = [self._identity(value)]
             if isinstance(value, type) and (value.__module__ == "__main__" or not is_named(value)):
-                parts += [type(value), value.__bases__]
+                parts += [type(value), value.__bases__, *self._description(value)]
+                if isinstance(value, abc.ABCMeta):
+                    parts.append(abc.get_cache_token())  # which each `register` changes
                 members = ((name, member) for name, member in vars(value).items() if not name.startswith(_DERIVED))
                 parts += [(name, self._member(member)) for name, member in members]
         elif is_decorated(value) or type(value) in (CACHED, staticmethod, classmethod):
@@ -91,6 +95,11 @@ class _Outliner(pickle.Pickler):
         else:
             return NotImplemented
         return list, (), None, iter(parts)  # as items, which may refer to the value itself
+
+    def _description(self, value: type | types.FunctionType) -> list[object]:
+        """The names, the docstring and the annotations, from which programs make tools and schemas."""
+        parts: list[object] = [value.__name__, value.__qualname__, value.__module__, value.__doc__]
+        return parts + [(name, self._identity(annotation)) for name, annotation in annotations_of(value).items()]
 
     def _identity(self, value: object) -> int:
         self.identified.append(value)
