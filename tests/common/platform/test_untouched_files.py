@@ -37,6 +37,18 @@ def test_a_file_stays_touched_after(paths, touch):
     assert files.touched() == files.touched() == {paths[0]}
 
 
+def test_all_files_are_touched_after_the_kernel_has_dropped_events(paths):
+    """A real overflow needs over 16,000 watches, so a pipe stands for the kernel's queue."""
+    files, (reader, writer) = watch(paths), os.pipe2(os.O_NONBLOCK)
+    os.write(writer, untouched_files.EVENT.pack(untouched_files.OVERFLOW))
+    os.dup2(reader, files._queue)
+    try:
+        assert files.touched() == set(paths)
+    finally:
+        os.close(reader)
+        os.close(writer)
+
+
 def test_a_file_with_an_earlier_memory_map_is_not_watched(paths):
     with ExitStack() as stack:
         with open(paths[0], "r+b") as file:
