@@ -8,6 +8,9 @@ import msgspec
 
 from orch.model.errors import SystemFailure
 
+KEEPALIVE_SECONDS: Final = 10.0
+"""The server lets a client pause its reading only while messages arrive."""
+
 
 class Output(NamedTuple):
     """One message of the server. `exit_code` is None until the command has exited."""

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import json
 import socket
+import threading
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Any, Final
 
 import websocket
 
-from orch.cli.exec_messages import Output, input_message, output_in
+from orch.cli.exec_messages import KEEPALIVE_SECONDS, Output, input_message, output_in
 from orch.model.errors import OrchError, SystemFailure
 from orch.sdk.client.base import REDIRECTS
 from orch.sdk.client.interruptible import wait_readable
@@ -41,6 +42,7 @@ class WebSocket:
         self._connection = client.connect(client.timeout)  # applies the client's TLS settings or Unix socket
         self._socket = websocket.WebSocket(skip_utf8_validation=True)  # msgspec validates faster
         self._has_hung_up = False
+        self._is_closed = threading.Event()
         try:
             self._connection.connect()
             self._socket.connect(  # type: ignore[no-untyped-call]
@@ -60,6 +62,11 @@ class WebSocket:
             raise client.broken(error) from error
         self._reject_redirect()
         self._socket.settimeout(None)
+        threading.Thread(target=self._keep_alive, daemon=True).start()
+
+    def _keep_alive(self) -> None:
+        while not self._is_closed.wait(KEEPALIVE_SECONDS):
+            self.send({})
 
     def _reject_redirect(self) -> None:
         """At its limit of redirects, websocket-client raises in some versions, and returns in others."""
@@ -109,4 +116,5 @@ class WebSocket:
 
     def close(self) -> None:
         """Close the connection."""
+        self._is_closed.set()
         self._connection.close()

@@ -15,6 +15,7 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
+from orch.cli import websocket
 from orch.cli.exec_messages import Output
 from orch.cli.websocket import BULK_BYTES, WebSocket
 from orch.model.errors import SystemFailure
@@ -23,6 +24,23 @@ from orch.sdk.client.sync_client import Client
 ACCEPTED = b"HTTP/1.1 101 OK\r\nUpgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Accept: %s\r\n\r\n"
 LINGER = struct.pack("ii", 1, 0)
 """Makes `close` send a TCP reset, as when a host or a proxy drops a connection."""
+
+
+async def test_a_client_that_reads_nothing_keeps_sending(monkeypatch) -> None:
+    monkeypatch.setattr(websocket, "KEEPALIVE_SECONDS", 0.001)
+    received = asyncio.Queue()
+
+    async def listen(request: web.BaseRequest) -> web.StreamResponse:
+        connection = web.WebSocketResponse()
+        await connection.prepare(request)
+        async for message in connection:
+            received.put_nowait(message.data)
+        return connection
+
+    async with RawTestServer(listen) as server, asyncio.timeout(10):
+        client = await asyncio.to_thread(WebSocket, Client(f"http://127.0.0.1:{server.port}", token="t"), "/exec")
+        with closing(client):
+            assert [await received.get(), await received.get()] == ["{}", "{}"]
 
 
 async def test_input_of_any_size_arrives() -> None:

@@ -13,14 +13,12 @@ from typing import Final, Literal, final
 
 import aiohttp
 
-from orch.cli.exec_messages import input_message, output_in
+from orch.cli.exec_messages import KEEPALIVE_SECONDS, input_message, output_in
 from orch.cli.exec_session import CHUNK
 from orch.model.errors import OrchError, SystemFailure
 from orch.sdk.client.request import at
 from orch.sdk.client.sync_client import Client
 
-KEEPALIVE_SECONDS: Final = 10.0
-"""The server lets a client pause its reading only while messages arrive."""
 PYTHON: Final = 'for name in python3 python; do command -v $name >/dev/null && exec $name "$@"; done; '
 NO_PYTHON: Final = "echo 'SFTP and forwarded ports need python3 in the task' >&2; exit 127"
 
