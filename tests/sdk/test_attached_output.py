@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from orch.sdk.jobs.log_position import LogPosition
+from orch.sdk.client.log_position import LogPosition
 from orch.server.api.http.server import serve
 from tests.support.projects import write
 from tests.support.wait import wait_until

@@ -10,10 +10,9 @@ import pytest
 
 from orch.model.errors import Forbidden, NotFound, Unavailable
 from orch.model.tenants.shares import INTERRUPTED_EVENT
-from orch.sdk.client.logs import ARCHIVE_UNREADABLE
+from orch.sdk.client.log_position import ARCHIVE_UNREADABLE, LogPosition
 from orch.sdk.function import call_output
 from orch.sdk.function.call_output import CallOutput, is_watched
-from orch.sdk.jobs.log_position import LogPosition
 from orch.sdk.launch import retries
 from tests.sdk.scripted_logs import LoggingJob
 from tests.support.cases import cases

@@ -9,7 +9,7 @@ import pytest
 
 import orch
 from orch.model.jobs.job_history import CUT
-from orch.sdk.jobs.log_position import HISTORY_MARK
+from orch.sdk.client.log_position import HISTORY_MARK
 from orch.sdk.launch.functions import bundle
 from orch.sdk.launch.uploads import libraries
 from orch.task.calls.pickling import Unpickler

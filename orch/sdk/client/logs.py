@@ -15,7 +15,9 @@ from orch.model.tenants.shares import (
 )
 from orch.sdk.client.interruptible import take
 from orch.sdk.client.log_frames import LogFrame, frames_in
+from orch.sdk.client.log_position import ARCHIVE_UNREADABLE, LogPosition
 from orch.sdk.client.request import at
+from orch.sdk.client.resuming import resumed
 
 if TYPE_CHECKING:
     from orch.model.responses import AllocationListStub
@@ -25,40 +27,26 @@ if TYPE_CHECKING:
 POLL_SECONDS: Final = 0.2
 QUEUED_ITEMS: Final = 128
 """How far `follow_all` reads ahead of a slow reader. An item may be a frame of 256 KiB."""
-ARCHIVE_UNREADABLE: Final = b"[orch: earlier output is in the archive, which cannot be read now]\n"
-"""The first line of a stored log whose start is missing for now."""
 IN_ARCHIVE: Final = "their start is in the archive, which cannot be read now"
-"""Why logs with that line are incomplete."""
+"""Why logs that start with `ARCHIVE_UNREADABLE` are incomplete."""
 LINE_END: Final = re.compile(rb"\n")
-
-
-class Rotation:
-    """Finds what rotation has removed, from the numbers of a log's files. `on_gap` gets a description of each gap."""
-
-    def __init__(self, on_gap: Callable[[str], None]) -> None:
-        self._on_gap = on_gap
-        self._expected = 0
-
-    def see(self, file: str) -> None:
-        """Note the file of the next bytes, in a log that is read from its start."""
-        suffix = file.rpartition(".")[2]
-        if not suffix.isdecimal():
-            return
-        if (count := int(suffix) - self._expected) > 0:
-            place = "in the middle" if self._expected else "at the start"
-            self._on_gap(f"log rotation has removed {count} {'file' if count == 1 else 'files'} {place}")
-        self._expected = max(self._expected, int(suffix) + 1)
 
 
 def log_chunks(
     client: Client, alloc_id: str, task: str, kind: str, *, on_gap: Callable[[str], None] | None = None, **params: Any
 ) -> Iterator[bytes]:
-    """The bytes of one task's `stdout` or `stderr`, as they arrive. `on_gap` is for a read from the start."""
-    rotation = Rotation(on_gap or (lambda _: None))
-    for frame in log_frames(client, alloc_id, task, kind, **params):
-        if frame["Data"]:
-            rotation.see(frame["File"])
-            yield frame["Data"]
+    """The bytes of one task's `stdout` or `stderr`, as they arrive.
+
+    A read from the start outlasts a pause of its reader, and tells `on_gap` what is missing.
+    """
+
+    def frames() -> Iterator[LogFrame]:
+        return (frame for frame in log_frames(client, alloc_id, task, kind, **params) if frame["Data"])
+
+    if params.get("origin") == "end" or params.get("offset"):
+        return (frame["Data"] for frame in frames())
+    position = LogPosition(on_gap or (lambda _: None), may_start_in_history=True)
+    return resumed(lambda: position.new_bytes(frames()))
 
 
 def log_frames(client: Client, alloc_id: str, task: str, kind: str, **params: Any) -> Iterator[LogFrame]:

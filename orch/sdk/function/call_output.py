@@ -12,10 +12,10 @@ from itertools import islice, takewhile
 from typing import Final, Protocol, Self, final
 
 from orch.model.errors import NotFound, OrchError, SystemFailure
+from orch.sdk.client.log_position import LogPosition
 from orch.sdk.client.logs import follow_all, line_blocks, log_frames
 from orch.sdk.client.sync_client import Client
 from orch.sdk.jobs.job_text import command_for
-from orch.sdk.jobs.log_position import LogPosition
 from orch.sdk.jobs.logs import Source
 from orch.sdk.launch.retries import NO_DEADLINE, PAUSE_SECONDS, patiently
 

@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Final
 from orch.model.errors import NotFound, OrchError, SystemFailure
 from orch.model.run_data.names import LOST_OUTPUT_KEY
 from orch.sdk.client import api
+from orch.sdk.client.log_position import LogPosition
 from orch.sdk.client.logs import log_frames
 from orch.sdk.jobs.handle import JobHandle
-from orch.sdk.jobs.log_position import LogPosition
 from orch.sdk.jobs.logs import Source, follow_logs
 from orch.sdk.launch.retries import NO_DEADLINE, PAUSE_SECONDS, patiently
 

@@ -6,7 +6,9 @@ import orch
 from orch.cli.commands.job import logs
 from orch.cli.display.terminal import Output
 from orch.model.errors import Unavailable
-from orch.sdk.client.logs import ARCHIVE_UNREADABLE, IN_ARCHIVE
+from orch.sdk.client.log_position import ARCHIVE_UNREADABLE
+from orch.sdk.client.logs import IN_ARCHIVE
+from orch.sdk.client.sync_client import Client
 from orch.sdk.script import attached_output
 from orch.sdk.script.attached_output import AttachedOutput
 from tests.cli.commands.responses import respond, with_fields
@@ -31,6 +33,7 @@ def test_the_flags_choose_the_streams_and_their_ends(member):
         "-stdout": "one\ntwo\n",
         "-stderr": "warning\n",
         "-n 1": "two\nwarning\n",
+        "-n 0": "",
         "-stdout -c 3": "wo\n",
         "-f -stdout": "one\ntwo\n",
     }.items():
@@ -99,6 +102,41 @@ def test_following_continues_after_an_outage_and_ends_without_a_poll(member, tmp
     monkeypatch.setattr(attached_output, "PAUSE_SECONDS", 0)
     monkeypatch.setattr(logs, "DISCOVERY_SECONDS", 3600)
     assert member("logs -f -stdout talk").out == "old\nnew\n"
+
+
+def test_one_stream_without_a_prefix_is_printed_unchanged(member):
+    finished(member, shell_task("printf 'one\\ntw'"))
+    assert member("logs -stdout talk").out == "one\ntw"
+
+
+@pytest.fixture
+def break_reads(monkeypatch):
+    """Makes each connection break after the next of these numbers of bytes, as after a pause of its reader."""
+
+    def break_after(*sizes):
+        read, left = Client.read, list(sizes)
+
+        def breaking(client, path, **params):
+            body = b"".join(read(client, path, **params))
+            size = left.pop(0) if left else len(body)
+            yield from filter(None, [body[:size]])
+            if size < len(body):
+                raise client.broken(ConnectionResetError())
+
+        monkeypatch.setattr(Client, "read", breaking)
+
+    return break_after
+
+
+@pytest.mark.parametrize(
+    "command", ["logs -stdout talk", "alloc logs -job talk", "alloc fs -job talk alloc/logs/t.stdout.0"]
+)
+def test_a_read_continues_for_as_long_as_each_connection_brings_more(member, break_reads, command):
+    finished(member, shell_task("seq 150000"))
+    break_reads(300_000, 600_000)
+    assert member(command).out.split() == [str(number) for number in range(1, 150_001)]
+    break_reads(300_000, 0)
+    assert member(command, code=1).err
 
 
 def test_no_argument_means_the_own_latest_run(member):

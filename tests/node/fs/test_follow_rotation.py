@@ -2,7 +2,7 @@
 
 from orch.node.fs.files import AllocFiles
 from orch.node.fs.follow import LOGS, follow_logs
-from orch.sdk.client.logs import Rotation
+from orch.sdk.client.log_position import Rotation
 
 
 def test_a_removed_file_is_read_to_its_end_and_a_gap_is_named(tmp_path):

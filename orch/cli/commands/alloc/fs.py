@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 import base64
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from urllib.parse import quote
 
 from orch.cli.command import VERBOSE, Call, command, option, switch
-from orch.cli.commands.alloc.logs import LINE_BYTES
 from orch.cli.display.render import moment, nanoseconds, size, table
 from orch.cli.failure import Failure, said
+from orch.cli.tails import last_lines, lines_wanted
 from orch.cli.task_choice import GROUP, JOB, chosen_alloc
 from orch.model import responses
 from orch.model.errors import OrchError
 from orch.sdk.client import api
 from orch.sdk.client.request import Request, at
+from orch.sdk.client.resuming import resumed
 
 
 @command(
@@ -70,35 +71,28 @@ def _table(call: Call, files: Sequence[responses.AllocFileInfo], *, with_type: b
 
 
 def _show(call: Call, alloc_id: str, wanted: str, length: int) -> None:
+    def read_rest() -> Iterator[bytes]:
+        if call.on("f"):
+            frames = call.client.stream(_file("stream", alloc_id, wanted), offset=offset, origin="start", follow=True)
+            return filter(None, (base64.b64decode(frame.get("Data") or "") for frame in frames))
+        return call.client.read(_file("readat", alloc_id, wanted), offset=offset)
+
     try:
-        if not call.on("tail") and not call.on("f"):
-            for part in call.client.read(_file("cat", alloc_id, wanted)):
-                call.stdout.write_raw(part)
-            return
-        start = _start(call, alloc_id, wanted, length) if call.on("tail") else 0
-        if not call.on("f"):
-            where = _file("readat", alloc_id, wanted)
-            for part in call.client.read(where, offset=start, limit=length - start):
-                call.stdout.write_raw(part)
-            return
-        where = _file("stream", alloc_id, wanted)
-        for frame in call.client.stream(where, offset=start, origin="start", follow=True):
-            call.stdout.write_raw(base64.b64decode(frame.get("Data") or ""))
+        offset = _start(call, alloc_id, wanted, length) if call.on("tail") else 0
+        for part in resumed(read_rest):
+            call.stdout.write_raw(part)
+            offset += len(part)
     except OrchError as error:
         raise Failure(f"Error: cannot read the file: {said(error)}") from error
 
 
 def _start(call: Call, alloc_id: str, wanted: str, length: int) -> int:
     """The offset of the last lines or bytes of a file."""
-    if call.number("c"):
+
+    def read_end(size: int) -> Iterator[bytes]:
+        first = max(length - size, 0)
+        return call.client.read(_file("readat", alloc_id, wanted), offset=first, limit=length - first)
+
+    if call.number("c") > 0:
         return max(length - call.number("c"), 0)
-    lines = call.number("n") or 10
-    window = lines * LINE_BYTES
-    while True:
-        first = max(length - window, 0)
-        where = _file("readat", alloc_id, wanted)
-        text = b"".join(call.client.read(where, offset=first, limit=length - first))
-        found = text.splitlines(keepends=True)
-        if len(found) > lines or not first:
-            return length - sum(map(len, found[-lines:]))
-        window *= 4
+    return max(length - len(last_lines(read_end, lines_wanted(call)).text), 0)

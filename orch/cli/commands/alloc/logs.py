@@ -8,12 +8,10 @@ from functools import partial
 from orch.cli.command import VERBOSE, Call, command, option, switch
 from orch.cli.display.terminal import Output
 from orch.cli.failure import Failure, said
+from orch.cli.tails import after_first_line, last_lines, lines_wanted
 from orch.cli.task_choice import GROUP, JOB, TASK, chosen_alloc, only_task
 from orch.model.errors import OrchError
 from orch.sdk.client.logs import follow_all, log_chunks
-
-LINE_BYTES = 120
-"""Estimated line length, which sets how far back the first read goes."""
 
 
 @command(
@@ -46,7 +44,7 @@ def logs(call: Call) -> int:
         out = call.stdout if kind == "stdout" or len(kinds) == 1 else call.stderr
         source = alloc["ID"], task, kind
         try:
-            for part in _tail(call, *source) if call.on("tail") else _whole(call, *source, follow=False):
+            for part in (tail_of if call.on("tail") else _whole)(call, *source, follow=False):
                 out.write_raw(part)
         except OrchError as error:
             raise Failure(f"Error: cannot read the task's {kind}: {said(error)}") from error
@@ -64,25 +62,16 @@ def _whole(call: Call, alloc_id: str, task: str, kind: str, *, follow: bool) -> 
 
 def tail_of(call: Call, alloc_id: str, task: str, kind: str, *, follow: bool) -> Iterator[bytes]:
     """The end of a log as -n and -c choose it, and with `follow` all that is written later."""
+    read = partial(log_chunks, call.client, alloc_id, task, kind)
+    if call.number("c") > 0:
+        return read(origin="end", offset=call.number("c"), follow=follow)
+    tail = last_lines(lambda size: read(origin="end", offset=size), lines_wanted(call))
     if not follow:
-        return _tail(call, alloc_id, task, kind)
-    size = sum(map(len, _tail(call, alloc_id, task, kind)))
-    return log_chunks(call.client, alloc_id, task, kind, follow=True, origin="end", offset=size)
-
-
-def _tail(call: Call, alloc_id: str, task: str, kind: str) -> Iterator[bytes]:
-    """The last lines or bytes."""
-    if call.number("c"):
-        yield from log_chunks(call.client, alloc_id, task, kind, origin="end", offset=call.number("c"))
-        return
-    lines = call.number("n") or 10
-    window = lines * LINE_BYTES
-    while True:
-        text = b"".join(log_chunks(call.client, alloc_id, task, kind, origin="end", offset=window))
-        if text.count(b"\n") > lines or len(text) < window:
-            break
-        window *= 4
-    yield b"".join(text.splitlines(keepends=True)[-lines:])
+        return iter([tail.text] if tail.text else [])
+    if tail.is_whole:
+        return read(follow=True)
+    # The log may have grown meanwhile, so the read includes the newline before the tail, and starts after a newline.
+    return after_first_line(read(origin="end", offset=len(tail.text) + 1, follow=True))
 
 
 def _follow(call: Call, alloc_id: str, task: str, kinds: list[str]) -> int:

@@ -24,7 +24,8 @@ from orch.model.errors import NotFound, OrchError
 from orch.model.jobs.state import Goal, Reach, State
 from orch.sdk.client import api
 from orch.sdk.client.base import BUSY_SECONDS
-from orch.sdk.client.logs import ARCHIVE_UNREADABLE, IN_ARCHIVE, follow_all, line_blocks, log_chunks, previous_attempts
+from orch.sdk.client.log_position import ARCHIVE_UNREADABLE
+from orch.sdk.client.logs import IN_ARCHIVE, follow_all, line_blocks, log_chunks, previous_attempts
 from orch.sdk.jobs.job_text import check_deadlock, goal_of
 
 if TYPE_CHECKING:
@@ -341,7 +342,8 @@ class _Streams:
                 chunks = replace(self._attached, on_gap=on_gap).read(key[:2], key[2])
             else:
                 chunks = log_chunks(self._call.client, *key, on_gap=on_gap)
-            for number, block in enumerate(line_blocks(chunks, is_live=follows)):
+            is_only_stream = not self._has_prefixes and len(self._kinds) == 1
+            for number, block in enumerate(chunks if is_only_stream else line_blocks(chunks, is_live=follows)):
                 if number == 0 and block.startswith(ARCHIVE_UNREADABLE):
                     self._errors[key[0]] = OrchError(IN_ARCHIVE)
                 yield key, block

@@ -33,7 +33,7 @@ from orch.model.responses.write_responses import WriteResponse
 from orch.model.runs.calls import OutcomePage
 from orch.model.work import WorkClass
 from orch.node.fs.frames import FRAME_SIZE, Frame
-from orch.sdk.client.logs import ARCHIVE_UNREADABLE
+from orch.sdk.client.log_position import ARCHIVE_UNREADABLE
 from orch.server.api.http.downloads import Buffer, Part, download_turn, send_parts
 from orch.server.api.http.history import last_state
 from orch.server.api.http.permissions import DELETE_BLOBS, MANAGEMENT, READ_HISTORY_HEALTH, READ_JOB, spaces
