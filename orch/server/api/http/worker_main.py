@@ -29,7 +29,7 @@ def _parse(data: bytes) -> object:
 
 
 def _validate(data: bytes) -> object:
-    from orch.server.api.http.worker_process import validate_packed
+    from orch.server.api.http.validate_task import validate_packed
 
     return validate_packed(data)
 

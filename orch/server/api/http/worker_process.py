@@ -10,37 +10,23 @@ import asyncio
 import contextlib
 import sys
 from pathlib import Path
-from typing import Any, Final
-
-import msgspec
+from typing import Final
 
 import orch
 from orch.common.limits.turns import Turns
 from orch.common.platform import WINDOWS, processes
-from orch.model import responses
-from orch.model.encoding.codec import pack, unpack
+from orch.model.encoding.codec import pack
 from orch.model.errors import BadRequest
 from orch.model.record import Record
-from orch.model.spec.intake.prepare import prepare
-from orch.model.spec.intake.settings import ServerSettings
 from orch.model.tenants.shares import (
     NO_NAMESPACE,
 )
-from orch.server.api.driver_checks import check_configs, knows_every_driver
 from orch.server.api.http.worker_main import MEMORY, REJECTED, SECONDS
 
 NICENESS: Final = 10
 """The worker's nice increment, so that other processes get the CPU first."""
 
 _job_files: Final = Turns(1)
-
-
-class ValidateRequest(Record):
-    """A job's packed JSON, and the cluster state that its validation depends on."""
-
-    document: bytes = b""
-    settings: ServerSettings = msgspec.field(default_factory=ServerSettings)
-    explain: bool = False
 
 
 async def run_in_worker(task: str, request: Record, namespace: str = NO_NAMESPACE) -> bytes:
@@ -71,31 +57,3 @@ async def run_in_worker(task: str, request: Record, namespace: str = NO_NAMESPAC
         what = "the cluster's state" if task == "forecast" else "the job"
         raise BadRequest(f"{what} takes more than {SECONDS} s or {MEMORY >> 30} GiB to read, which is the limit")
     return response
-
-
-# --- worker tasks ----------------------------------------------------------------------------------------------------
-
-
-def validate_job(document: object, settings: ServerSettings, *, explain: bool) -> responses.JobValidateResponse:
-    """Validate a job's JSON, with the `config` blocks of built-in drivers."""
-    checked = prepare(document, settings)
-    if not checked.unreadable:
-        checked = check_configs(document).added_to(checked)
-    response: responses.JobValidateResponse = {
-        "DriverConfigValidated": not checked.unreadable and knows_every_driver(document),
-        "ValidationErrors": [str(fault) for fault in checked.faults] or None,
-        "Error": checked.error,
-        "Warnings": checked.warnings,
-    }
-    if explain:
-        response["Problems"] = [
-            {"Message": one.message, "Path": one.path, "Hint": one.hint, "IsWarning": one.is_warning}
-            for one in checked.problems
-        ]
-    return response
-
-
-def validate_packed(data: bytes) -> responses.JobValidateResponse:
-    """As `validate_job`, for a packed `ValidateRequest`."""
-    request = unpack(data, ValidateRequest)
-    return validate_job(unpack(request.document, Any), request.settings, explain=request.explain)

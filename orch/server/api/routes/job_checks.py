@@ -36,7 +36,8 @@ from orch.server.api.http.parse_task import parse as parse_file
 from orch.server.api.http.permissions import READ_JOB, somewhere, spaces
 from orch.server.api.http.query import Query, Rejected
 from orch.server.api.http.routes import ApiResponse, call
-from orch.server.api.http.worker_process import ValidateRequest, run_in_worker, validate_job
+from orch.server.api.http.validate_task import ValidateRequest, validate_job
+from orch.server.api.http.worker_process import run_in_worker
 from orch.server.api.routes.job_writes import accept_configs, check_document, job_document, off_loop
 from orch.server.api.routes.multiregion import local_copy
 from orch.server.server import Server
