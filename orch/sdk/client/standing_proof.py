@@ -44,5 +44,5 @@ class StandingProof:
 
     def _is_open(self) -> bool:
         """An idle connection becomes readable only by its end."""
-        idle = self._connection and self._connection.sock
+        idle = None if self._connection is None else self._connection.sock
         return idle is not None and not is_ready(idle.fileno(), 0)
