@@ -38,8 +38,6 @@ RECEIPT = "stdin-read-"
 CANNOT_READ = "cannot read the run's standard input: "
 NOT_SENT = "the input was not sent to the run; submit the run with -stdin, or with </dev/null"
 RECEIPT_EVERY = 4
-SEGMENTS_AT_ONCE = 3
-"""The node fetches these in parallel. They count towards the task's memory."""
 MIN_POLL_SECONDS = 0.02
 MAX_POLL_SECONDS = 2.0
 LAST_RECEIPT_SECONDS = 10.0
@@ -171,28 +169,12 @@ def _feed(writer: int) -> None:
 
     number = 1
     while True:
-        segments = _await_segments(number)
-        while segments:
-            if not segments[0]:
-                return
-            write_all(writer, segments.pop(0))
-            if number % RECEIPT_EVERY == 0:
-                node_api.put(f"{RECEIPT}{number}", b"read")
-            number += 1
-
-
-def _await_segments(first: int) -> list[bytes]:
-    """The next segments that are stored. All are read now: the node's socket serves one process at a time."""
-    from .. import node_api
-
-    names = [f"{SEGMENT}{number}" for number in range(first, first + SEGMENTS_AT_ONCE)]
-    since = time.monotonic()
-    while True:
-        segments = []
-        for data in node_api.find_large(names):
-            if data is None:
-                break
-            segments.append(data)
-        if segments:
-            return segments
-        time.sleep(poll_seconds(since))
+        since = time.monotonic()
+        while (data := next(node_api.find_large([f"{SEGMENT}{number}"]))) is None:
+            time.sleep(poll_seconds(since))
+        if not data:
+            return
+        write_all(writer, data)
+        if number % RECEIPT_EVERY == 0:
+            node_api.put(f"{RECEIPT}{number}", b"read")
+        number += 1
