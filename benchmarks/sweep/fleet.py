@@ -54,6 +54,7 @@ READS: Final[dict[str, tuple[str, dict[str, str]]]] = {
 SEARCHES: Final = {"prefix": ("search", {"Prefix": "don"}), "fuzzy": ("search/fuzzy", {"Text": "none"})}
 RAFT_ON_RAY: Final = "each message of Raft, and each forwarded write, is a Ray call with TLS; Nomad has no TLS"
 TASK_STATES: Final = "orch's fake nodes report task states and events, which the list has; Nomad's report none"
+SUBMISSIONS: Final = "with one reader, the durable submissions alone take 90% of the time"
 INSTANT: Final = {"Driver": "mock_driver", "Config": {"run_for": "1ms"}}
 
 
@@ -98,7 +99,8 @@ def fleet(bench: Bench) -> Iterator[Row]:
         allocs(ours, "wide", "running", count)
         yield from _reads(bench, both, size, count)
         for readers in bench.sizes(1, 50):
-            yield beside(both, f"{EVENTS} jobs to event streams", f"{readers} at once", partial(_publish, readers))
+            publish = partial(_publish, readers)
+            yield beside(both, f"{EVENTS} jobs to event streams", f"{readers} at once", publish, extra_work=SUBMISSIONS)
         fake_nodes.close()
 
         def snapshot(verb: str, system: System) -> None:
