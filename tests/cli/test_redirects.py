@@ -13,6 +13,7 @@ from orch.cli import endpoint_proxy, ui_proxy
 from orch.cli.loopback_proxy import listening
 from orch.cli.websocket import WebSocket
 from orch.model.errors import OrchError
+from orch.sdk.client.standing_proof import StandingProof
 from orch.sdk.client.sync_client import Client
 from orch.sdk.jobs.forwarding import _Relay
 
@@ -43,9 +44,11 @@ async def test_an_exec_session(gateway):
 
 async def test_a_forwarded_port(gateway):
     reports, stop = [], asyncio.Event()
-    relay = _Relay(gateway.client, "http", lambda: "ID", lambda text: (reports.append(text), stop.set()))
+    proof = StandingProof(gateway.client)
+    relay = _Relay(gateway.client, proof, "http", "ID", lambda text: (reports.append(text), stop.set()))
     with socket.create_server(("127.0.0.1", 0)) as listener, socket.create_connection(listener.getsockname()):
         await relay.serve(listener, stop)
+    proof.close()
     assert REJECTED in reports[0]
     assert gateway.paths == ["/orch/v1/client/allocation/ID/port-forward"]
 

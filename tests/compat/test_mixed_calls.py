@@ -44,7 +44,8 @@ sys.path[:0] = [os.path.abspath("local/lib"), os.path.abspath("local/code")]
 made = importlib.import_module(f"{sys.argv[1]}.program").Program()
 arguments, _ = made.arguments(0)
 assert sys.modules["orch"].__file__.startswith(os.environ["PYTHONPATH"])
-pathlib.Path("result").write_bytes(made.pickled(made.function(*arguments)))
+pickled = made.pickled(made.function(*arguments))  # a release gives one piece, and not a list
+pathlib.Path("result").write_bytes(pickled if isinstance(pickled, bytes) else b"".join(pickled))
 """
 READER = """
 import pathlib, orch, own

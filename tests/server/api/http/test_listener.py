@@ -91,7 +91,7 @@ def test_a_certificate_reload_keeps_open_connections(place: Place, port: int) ->
     wait_until(lambda: _serial(place) != before, "the new certificate to be in use")
 
     shell.send({"stdin": {"data": "aGVsbG8="}})
-    assert next(one for one in shell.messages() if one.get("stdout"))["stdout"]["data"] == "aGVsbG8="
+    assert next(one.stdout for one in shell.messages() if one.stdout) == b"hello"
     shell.close()
     client.delete(f"/v1/job/{job['ID']}")
     assert any(one["Type"] == "JobDeregistered" for event in events if event for one in event["Events"])

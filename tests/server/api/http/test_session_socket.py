@@ -19,7 +19,7 @@ from tests.server.api.http.listening import listening
 from tests.support.certificates import client_tls
 from tests.support.cluster import until
 
-OUTPUT = b'{"stdout": "%b"}' % (b"a" * 10_000)
+OUTPUT = b'{"stdout": {"data": "%b"}}' % (b"a" * 10_000)
 EXIT = b'{"exited": true}'
 
 
@@ -78,7 +78,7 @@ def session(request, keys, serve):
 
 def read_to_the_exit(client):
     """The number of messages before the exit message."""
-    return next(number for number, message in enumerate(client.messages()) if "exited" in message)
+    return next(number for number, message in enumerate(client.messages()) if message.exit_code is not None)
 
 
 async def test_input_after_the_exit_does_not_cut_off_the_output(session, pass_time):
